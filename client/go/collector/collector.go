@@ -4,6 +4,8 @@
 // It has NO PRIVACY FILTER. Every field of an event enters the permanent log as you give it, and
 // content is stored without redaction. Use opaque ids for people, and pass free text only as
 // [Content], which can be erased.
+//
+// Tool maps do not apply to it: rules see only what each intent states.
 package collector
 
 import (
@@ -14,6 +16,7 @@ import (
 	"net/url"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -48,6 +51,8 @@ type Collector struct {
 	ingest  pb.IngestClient
 	logs    *logs
 	lane    *lane
+
+	hasWarnedOfMaps atomic.Bool
 
 	sender, uploader *worker
 	workers          sync.WaitGroup

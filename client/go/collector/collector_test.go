@@ -284,3 +284,31 @@ func TestOpenRefusesForeignJournalsAndPlainConnections(t *testing.T) {
 		t.Error("http is accepted for another machine")
 	}
 }
+
+func TestOnlyAnUndescribedProposalWarnsOfToolMaps(t *testing.T) {
+	c := startLedger(t).open()
+	must(c.Propose(t.Context(), intent))
+	if c.hasWarnedOfMaps.Load() {
+		t.Error("an intent with a resource got the warning")
+	}
+
+	must(c.Propose(t.Context(), session.Event(&pb.ActionIntent{Tool: &pb.Tool{Name: "Bash"}}), Arguments("rm -rf /")))
+	if !c.hasWarnedOfMaps.Load() {
+		t.Error("an intent with only a name got no warning")
+	}
+}
+
+func TestUnknownFieldsExcuseNoFalseVerdict(t *testing.T) {
+	at := &pb.BatchPosition{CollectorId: "gateway"}
+	entry := func(verdict pb.Verdict) *pb.EntryCore {
+		return &pb.EntryCore{Decision: &pb.Decision{Verdict: verdict}, Body: &pb.EntryCore_Event{Event: &pb.RecordedEvent{At: at}}}
+	}
+	receipt := &Receipt{Response: &pb.EventReceipt{Verdict: pb.Verdict_VERDICT_ALLOW}, at: at}
+	receipt.Response.ProtoReflect().SetUnknown([]byte{0x98, 0x06, 0x01})
+
+	wantError(t, receipt.check(entry(pb.Verdict_VERDICT_ALLOW)), nil)
+	wantError(t, receipt.check(entry(pb.Verdict_VERDICT_DENY)), ErrProofWrong)
+	if (&Decision{Receipt: &Receipt{Response: &pb.EventReceipt{Verdict: 99}}}).Allowed() {
+		t.Error("an unknown verdict allows")
+	}
+}

@@ -29,6 +29,9 @@ const (
 	backoffMax       = time.Second
 	missingLogRounds = 30
 	responseBytesMax = 64 << 20
+
+	// The nodes show it to operators, with the newest apply version that this release knows.
+	userAgent = "proofline-go/0.6.0-dev (apply 6)"
 )
 
 var (
@@ -48,6 +51,7 @@ var (
 // so finding the leader means finding a node that responds. Every request is idempotent.
 type nodes struct {
 	conns       []*grpc.ClientConn
+	renewal     renewal
 	preferred   atomic.Uint64
 	newestLog   atomic.Uint64
 	lastFailure atomic.Pointer[RefusedError] // nil after a success
@@ -63,14 +67,14 @@ func dial(p *profile) (*nodes, error) {
 	reconnect := grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: 20 * time.Second}
 	reconnect.Backoff.BaseDelay, reconnect.Backoff.MaxDelay = backoffFirst, backoffMax
 
-	n := new(nodes)
+	n := &nodes{renewal: renewal{profile: p}}
 	for _, endpoint := range p.Endpoints {
 		address, security, err := p.transport(endpoint)
 		if err != nil {
 			return nil, errors.Join(err, n.close())
 		}
 		conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(security),
-			grpc.WithConnectParams(reconnect), grpc.WithKeepaliveParams(pings), grpc.WithNoProxy())
+			grpc.WithConnectParams(reconnect), grpc.WithKeepaliveParams(pings), grpc.WithNoProxy(), grpc.WithUserAgent(userAgent))
 		if err != nil {
 			return nil, errors.Join(err, n.close())
 		}
@@ -89,6 +93,7 @@ func (n *nodes) Invoke(ctx context.Context, method string, request, response any
 	timeoutMax := timeoutScaleMax * timeout
 
 	for attempts, pause := 1, backoffFirst; ctx.Err() == nil; attempts++ {
+		n.renewal.keep(ctx, n.conns)
 		turn := n.preferred.Load()
 		attempt, cancel := context.WithTimeout(ctx, timeout)
 		err := n.conns[turn%uint64(len(n.conns))].Invoke(attempt, method, request, response, grpc.MaxCallRecvMsgSize(responseBytesMax))
@@ -106,6 +111,7 @@ func (n *nodes) Invoke(ctx context.Context, method string, request, response any
 			return refusal
 		}
 		n.lastFailure.Store(refusal)
+		n.renewal.isExpired.CompareAndSwap(false, refusal.Reason == certificateExpired)
 		n.preferred.CompareAndSwap(turn, turn+1) // Calls that fail at the same node move on once.
 
 		if refusal.Code == codes.DeadlineExceeded {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
@@ -39,7 +40,8 @@ func (d *Decision) NeedsApproval() bool {
 // Propose asks whether the action of an ActionIntent may run. If it is allowed, run it and call
 // [Collector.Report]. After an error it must not run, and may be proposed again.
 //
-// Pass [Arguments]: without them, an action cannot be approved.
+// Pass [Arguments]: without them, an action cannot be approved. Tool maps do not apply, so rules see
+// only what the intent states.
 func (c *Collector) Propose(ctx context.Context, intent *pb.Event, content ...Content) (*Decision, error) {
 	if intent.GetActionIntent() == nil {
 		return nil, fmt.Errorf("%w: the body of a proposal must be an ActionIntent", ErrInvalidEvent)
@@ -53,7 +55,18 @@ func (c *Collector) Propose(ctx context.Context, intent *pb.Event, content ...Co
 	if _, err := c.draftOutcome(d.event, &pb.ActionOutcome{Status: pb.OutcomeStatus_OUTCOME_STATUS_UNKNOWN}); err != nil {
 		return nil, err
 	}
+
+	if action := intent.GetActionIntent(); !isDescribed(action) && !c.hasWarnedOfMaps.Swap(true) {
+		slog.Warn("proofline: the intent has no resources, amount, risk tier or outline, so the shipped rules "+
+			"cannot judge what it does. Tool maps do not apply to this collector, and rules do not read "+
+			"arguments: fill in those fields, or ask through the relay", "tool", action.GetTool().GetName())
+	}
 	return c.propose(ctx, d)
+}
+
+func isDescribed(intent *pb.ActionIntent) bool {
+	return len(intent.Resources) > 0 || intent.AmountMinor > 0 || intent.RequestedRecords > 0 ||
+		intent.Egress != 0 || intent.GetTool().GetTier() != 0 || intent.Outline != nil
 }
 
 // AwaitApproval waits for a person's answer for as long as ctx lasts. If they approve, it proposes

@@ -86,7 +86,11 @@ func (r *Receipt) check(entry *pb.EntryCore) error {
 		logged = &pb.EventReceipt{Rejection: rejection.Reason, Field: rejection.Field}
 	}
 
-	if !isOwn || !proto.Equal(logged, r.Response) {
+	// The entry was read without the fields of a later release, so the receipt must be too.
+	told := new(pb.EventReceipt)
+	encoded, err := proto.Marshal(r.Response)
+	err = errors.Join(err, proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(encoded, told))
+	if err != nil || !isOwn || !proto.Equal(logged, told) {
 		return fmt.Errorf("%w: entry %d has another event or verdict than its receipt", ErrProofWrong, r.Index)
 	}
 	return nil

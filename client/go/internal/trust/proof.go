@@ -173,9 +173,12 @@ func (c *Checkpoint) Prove(proven *pb.ProvenEntry) (*pb.EntryCore, []byte, error
 	}
 
 	entry, core := new(pb.Entry), new(pb.EntryCore)
-	if !decodeCanonical(proven.Entry, entry) || !decodeCanonical(entry.Core, core) ||
-		!decodeCanonical(core.GetEvent().GetEvent(), new(pb.Event)) {
-		return nil, nil, fmt.Errorf("%w: entry %d is not canonical, or needs a later release of this package",
+	if !decodeKnown(proven.Entry, entry) || !decodeKnown(entry.Core, core) ||
+		!decodeKnown(core.GetEvent().GetEvent(), new(pb.Event)) {
+		return nil, nil, fmt.Errorf("%w: entry %d is not canonical", ErrUndecided, proven.Index)
+	}
+	if core.Body == nil {
+		return nil, nil, fmt.Errorf("%w: entry %d was written by a later release: upgrade this package",
 			ErrUndecided, proven.Index)
 	}
 	rootFits := core.Session == nil && len(entry.SessionRoot) == 0 ||
@@ -186,10 +189,18 @@ func (c *Checkpoint) Prove(proven *pb.ProvenEntry) (*pb.EntryCore, []byte, error
 	return core, fmt.Appendf(file, "\n%s", c.Note), nil
 }
 
-func decodeCanonical(encoded []byte, message proto.Message) bool {
+// decodeKnown drops the fields that a later release has added. The proof covers them.
+func decodeKnown(encoded []byte, message proto.Message) bool {
+	if proto.Unmarshal(encoded, message) != nil {
+		return false
+	}
+	whole := proto.Size(message)
 	if (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(encoded, message) != nil {
 		return false
 	}
-	again, err := proto.Marshal(message)
-	return err == nil && bytes.Equal(again, encoded)
+
+	// Unknown fields move to the end, so only sizes can be compared. A repeated field, or any other
+	// second encoding that could change a value, is longer.
+	known, err := proto.Marshal(message)
+	return err == nil && (bytes.Equal(known, encoded) || len(known) < whole && whole == len(encoded))
 }

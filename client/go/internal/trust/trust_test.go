@@ -10,6 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/mod/sumdb/tlog"
+	"google.golang.org/protobuf/proto"
+
 	pb "proofline.example/proofline.git/client/go/proofline/v1"
 )
 
@@ -64,6 +67,9 @@ func TestProofVectors(t *testing.T) {
 		}
 
 		want := map[int]error{3: ErrWrong, 4: ErrUndecided}[v.ExitCode]
+		if v.File == "unknown-field.tlog-proof" {
+			want = ErrWrong // A collector checks the fields that it knows, and that entry names another index.
+		}
 		written, err := check(vector(v.File), must(ParsePolicy(vector(v.Policy), ledger)))
 		if !errors.Is(err, want) || err == nil && written != vector(v.File) {
 			t.Errorf("%s: got %v, want %v and the same file", v.File, err, want)
@@ -72,6 +78,27 @@ func TestProofVectors(t *testing.T) {
 	}
 	if len(counts) != 3 {
 		t.Errorf("a result has no vector: %v", counts)
+	}
+}
+
+func TestEntryOfALaterRelease(t *testing.T) {
+	const field, kind, event = "\x98\x06\x01", "\x92\x06\x00", "\x52\x00"
+	for _, c := range []struct {
+		name, core, logged string
+		want               error
+	}{
+		{"an unknown field", field + event, field + event, nil},
+		{"one in the verdict", "\x22\x05\x08\x01" + field + event, "\x22\x05\x08\x01" + field + event, nil},
+		{"an unknown kind", kind, kind, ErrUndecided},
+		{"two verdicts", "\x22\x04\x08\x02\x08\x01" + event + field, "\x22\x04\x08\x02\x08\x01" + event + field, ErrUndecided},
+		{"a forged field", event + field, event, ErrWrong},
+		{"a forged kind", kind, event, ErrWrong},
+	} {
+		entry := func(core string) []byte { return must(proto.Marshal(&pb.Entry{Core: []byte(core)})) }
+		checkpoint := &Checkpoint{Origin: ledger, Tree: tlog.Tree{N: 1, Hash: tlog.RecordHash(entry(c.logged))}}
+		if _, _, err := checkpoint.Prove(&pb.ProvenEntry{Entry: entry(c.core)}); !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", c.name, err, c.want)
+		}
 	}
 }
 

@@ -6995,6 +6995,7 @@ type ClusterStatusResponse struct {
 	ApplyVersion            uint32                 `protobuf:"varint,6,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`                                   // the active apply version; 0 before the first entry
 	TenantsWithoutRetention []string               `protobuf:"bytes,7,rep,name=tenants_without_retention,json=tenantsWithoutRetention,proto3" json:"tenants_without_retention,omitempty"` // they have payloads on the responding node, and no retention; at most 100
 	Redundancy              *Redundancy            `protobuf:"bytes,8,opt,name=redundancy,proto3" json:"redundancy,omitempty"`                                                            // absent from nodes before release 0.3.0
+	Clients                 []*ClientStatus        `protobuf:"bytes,9,rep,name=clients,proto3" json:"clients,omitempty"`                                                                  // the holders of roles, as all responding nodes saw them; releases up to 0.5.0 report none
 	unknownFields           protoimpl.UnknownFields
 	sizeCache               protoimpl.SizeCache
 }
@@ -7085,6 +7086,154 @@ func (x *ClusterStatusResponse) GetRedundancy() *Redundancy {
 	return nil
 }
 
+func (x *ClusterStatusResponse) GetClients() []*ClientStatus {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+// The last call of one holder with one release. A holder without a known call has only the first two fields.
+type ClientStatus struct {
+	state                protoimpl.MessageState `protogen:"open.v1"`
+	SpiffeId             string                 `protobuf:"bytes,1,opt,name=spiffe_id,json=spiffeId,proto3" json:"spiffe_id,omitempty"`
+	Roles                []Role                 `protobuf:"varint,2,rep,packed,name=roles,proto3,enum=proofline.v1.Role" json:"roles,omitempty"` // for any tenant; a registered collector counts as COLLECTOR
+	LastCallUnixNs       uint64                 `protobuf:"fixed64,3,opt,name=last_call_unix_ns,json=lastCallUnixNs,proto3" json:"last_call_unix_ns,omitempty"`
+	Release              string                 `protobuf:"bytes,4,opt,name=release,proto3" json:"release,omitempty"`                                                 // such as "proofline-go/0.6.0"; empty if it does not tell, like releases up to 0.5.0
+	ApplyVersionKnown    uint32                 `protobuf:"varint,5,opt,name=apply_version_known,json=applyVersionKnown,proto3" json:"apply_version_known,omitempty"` // the highest that it reads; 0 if it does not tell
+	ReadsRules           bool                   `protobuf:"varint,6,opt,name=reads_rules,json=readsRules,proto3" json:"reads_rules,omitempty"`                        // it has fetched the rules and tool maps
+	PublicKeySha256      []byte                 `protobuf:"bytes,7,opt,name=public_key_sha256,json=publicKeySha256,proto3" json:"public_key_sha256,omitempty"`        // of the certificate that it presented
+	NotBeforeUnixS       uint64                 `protobuf:"fixed64,8,opt,name=not_before_unix_s,json=notBeforeUnixS,proto3" json:"not_before_unix_s,omitempty"`
+	NotAfterUnixS        uint64                 `protobuf:"fixed64,9,opt,name=not_after_unix_s,json=notAfterUnixS,proto3" json:"not_after_unix_s,omitempty"`
+	RenewalNotAfterUnixS uint64                 `protobuf:"fixed64,10,opt,name=renewal_not_after_unix_s,json=renewalNotAfterUnixS,proto3" json:"renewal_not_after_unix_s,omitempty"` // of a later certificate for that key, which a node has; 0: none
+	RenewalFetchedUnixNs uint64                 `protobuf:"fixed64,11,opt,name=renewal_fetched_unix_ns,json=renewalFetchedUnixNs,proto3" json:"renewal_fetched_unix_ns,omitempty"`   // when it first fetched that one; 0: never
+	ShutOutUnixS         uint64                 `protobuf:"fixed64,12,opt,name=shut_out_unix_s,json=shutOutUnixS,proto3" json:"shut_out_unix_s,omitempty"`                           // from when it cannot connect, unless somebody acts
+	AtRisk               bool                   `protobuf:"varint,13,opt,name=at_risk,json=atRisk,proto3" json:"at_risk,omitempty"`                                                  // that time has come, or is near
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
+}
+
+func (x *ClientStatus) Reset() {
+	*x = ClientStatus{}
+	mi := &file_proofline_v1_api_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClientStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClientStatus) ProtoMessage() {}
+
+func (x *ClientStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_api_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClientStatus.ProtoReflect.Descriptor instead.
+func (*ClientStatus) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{108}
+}
+
+func (x *ClientStatus) GetSpiffeId() string {
+	if x != nil {
+		return x.SpiffeId
+	}
+	return ""
+}
+
+func (x *ClientStatus) GetRoles() []Role {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *ClientStatus) GetLastCallUnixNs() uint64 {
+	if x != nil {
+		return x.LastCallUnixNs
+	}
+	return 0
+}
+
+func (x *ClientStatus) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
+}
+
+func (x *ClientStatus) GetApplyVersionKnown() uint32 {
+	if x != nil {
+		return x.ApplyVersionKnown
+	}
+	return 0
+}
+
+func (x *ClientStatus) GetReadsRules() bool {
+	if x != nil {
+		return x.ReadsRules
+	}
+	return false
+}
+
+func (x *ClientStatus) GetPublicKeySha256() []byte {
+	if x != nil {
+		return x.PublicKeySha256
+	}
+	return nil
+}
+
+func (x *ClientStatus) GetNotBeforeUnixS() uint64 {
+	if x != nil {
+		return x.NotBeforeUnixS
+	}
+	return 0
+}
+
+func (x *ClientStatus) GetNotAfterUnixS() uint64 {
+	if x != nil {
+		return x.NotAfterUnixS
+	}
+	return 0
+}
+
+func (x *ClientStatus) GetRenewalNotAfterUnixS() uint64 {
+	if x != nil {
+		return x.RenewalNotAfterUnixS
+	}
+	return 0
+}
+
+func (x *ClientStatus) GetRenewalFetchedUnixNs() uint64 {
+	if x != nil {
+		return x.RenewalFetchedUnixNs
+	}
+	return 0
+}
+
+func (x *ClientStatus) GetShutOutUnixS() uint64 {
+	if x != nil {
+		return x.ShutOutUnixS
+	}
+	return 0
+}
+
+func (x *ClientStatus) GetAtRisk() bool {
+	if x != nil {
+		return x.AtRisk
+	}
+	return false
+}
+
 // What a cluster can fall back on when a key or a disk is lost.
 type Redundancy struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -7100,7 +7249,7 @@ type Redundancy struct {
 
 func (x *Redundancy) Reset() {
 	*x = Redundancy{}
-	mi := &file_proofline_v1_api_proto_msgTypes[108]
+	mi := &file_proofline_v1_api_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7112,7 +7261,7 @@ func (x *Redundancy) String() string {
 func (*Redundancy) ProtoMessage() {}
 
 func (x *Redundancy) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[108]
+	mi := &file_proofline_v1_api_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7125,7 +7274,7 @@ func (x *Redundancy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redundancy.ProtoReflect.Descriptor instead.
 func (*Redundancy) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{108}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Redundancy) GetRegistrars() uint32 {
@@ -7181,7 +7330,7 @@ type EndedLogCopies struct {
 
 func (x *EndedLogCopies) Reset() {
 	*x = EndedLogCopies{}
-	mi := &file_proofline_v1_api_proto_msgTypes[109]
+	mi := &file_proofline_v1_api_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7193,7 +7342,7 @@ func (x *EndedLogCopies) String() string {
 func (*EndedLogCopies) ProtoMessage() {}
 
 func (x *EndedLogCopies) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[109]
+	mi := &file_proofline_v1_api_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7206,7 +7355,7 @@ func (x *EndedLogCopies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedLogCopies.ProtoReflect.Descriptor instead.
 func (*EndedLogCopies) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{109}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *EndedLogCopies) GetLog() uint32 {
@@ -7241,7 +7390,7 @@ type LogServer struct {
 
 func (x *LogServer) Reset() {
 	*x = LogServer{}
-	mi := &file_proofline_v1_api_proto_msgTypes[110]
+	mi := &file_proofline_v1_api_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7253,7 +7402,7 @@ func (x *LogServer) String() string {
 func (*LogServer) ProtoMessage() {}
 
 func (x *LogServer) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[110]
+	mi := &file_proofline_v1_api_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7266,7 +7415,7 @@ func (x *LogServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogServer.ProtoReflect.Descriptor instead.
 func (*LogServer) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{110}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *LogServer) GetLog() uint32 {
@@ -7320,7 +7469,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_proofline_v1_api_proto_msgTypes[111]
+	mi := &file_proofline_v1_api_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7332,7 +7481,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[111]
+	mi := &file_proofline_v1_api_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7345,7 +7494,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{111}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *NodeStatus) GetNodeId() uint64 {
@@ -7563,7 +7712,7 @@ type BackupRecord struct {
 
 func (x *BackupRecord) Reset() {
 	*x = BackupRecord{}
-	mi := &file_proofline_v1_api_proto_msgTypes[112]
+	mi := &file_proofline_v1_api_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7575,7 +7724,7 @@ func (x *BackupRecord) String() string {
 func (*BackupRecord) ProtoMessage() {}
 
 func (x *BackupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[112]
+	mi := &file_proofline_v1_api_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7588,7 +7737,7 @@ func (x *BackupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecord.ProtoReflect.Descriptor instead.
 func (*BackupRecord) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{112}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *BackupRecord) GetBackupId() uint64 {
@@ -7624,7 +7773,7 @@ type HealthProblem struct {
 
 func (x *HealthProblem) Reset() {
 	*x = HealthProblem{}
-	mi := &file_proofline_v1_api_proto_msgTypes[113]
+	mi := &file_proofline_v1_api_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7636,7 +7785,7 @@ func (x *HealthProblem) String() string {
 func (*HealthProblem) ProtoMessage() {}
 
 func (x *HealthProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[113]
+	mi := &file_proofline_v1_api_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7649,7 +7798,7 @@ func (x *HealthProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthProblem.ProtoReflect.Descriptor instead.
 func (*HealthProblem) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{113}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *HealthProblem) GetKind() string {
@@ -7684,7 +7833,7 @@ type Divergence struct {
 
 func (x *Divergence) Reset() {
 	*x = Divergence{}
-	mi := &file_proofline_v1_api_proto_msgTypes[114]
+	mi := &file_proofline_v1_api_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7696,7 +7845,7 @@ func (x *Divergence) String() string {
 func (*Divergence) ProtoMessage() {}
 
 func (x *Divergence) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[114]
+	mi := &file_proofline_v1_api_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7709,7 +7858,7 @@ func (x *Divergence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Divergence.ProtoReflect.Descriptor instead.
 func (*Divergence) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{114}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Divergence) GetNodeId() uint64 {
@@ -7738,7 +7887,7 @@ type EndingCertificate struct {
 
 func (x *EndingCertificate) Reset() {
 	*x = EndingCertificate{}
-	mi := &file_proofline_v1_api_proto_msgTypes[115]
+	mi := &file_proofline_v1_api_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7750,7 +7899,7 @@ func (x *EndingCertificate) String() string {
 func (*EndingCertificate) ProtoMessage() {}
 
 func (x *EndingCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[115]
+	mi := &file_proofline_v1_api_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7763,7 +7912,7 @@ func (x *EndingCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndingCertificate.ProtoReflect.Descriptor instead.
 func (*EndingCertificate) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{115}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *EndingCertificate) GetWhat() string {
@@ -7798,7 +7947,7 @@ type Unreached struct {
 
 func (x *Unreached) Reset() {
 	*x = Unreached{}
-	mi := &file_proofline_v1_api_proto_msgTypes[116]
+	mi := &file_proofline_v1_api_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7810,7 +7959,7 @@ func (x *Unreached) String() string {
 func (*Unreached) ProtoMessage() {}
 
 func (x *Unreached) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[116]
+	mi := &file_proofline_v1_api_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7823,7 +7972,7 @@ func (x *Unreached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unreached.ProtoReflect.Descriptor instead.
 func (*Unreached) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{116}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Unreached) GetNodeId() uint64 {
@@ -7853,7 +8002,7 @@ type PayloadProgress struct {
 
 func (x *PayloadProgress) Reset() {
 	*x = PayloadProgress{}
-	mi := &file_proofline_v1_api_proto_msgTypes[117]
+	mi := &file_proofline_v1_api_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7865,7 +8014,7 @@ func (x *PayloadProgress) String() string {
 func (*PayloadProgress) ProtoMessage() {}
 
 func (x *PayloadProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[117]
+	mi := &file_proofline_v1_api_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7878,7 +8027,7 @@ func (x *PayloadProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadProgress.ProtoReflect.Descriptor instead.
 func (*PayloadProgress) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{117}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *PayloadProgress) GetIncarnation() []byte {
@@ -7913,7 +8062,7 @@ type PayloadReached struct {
 
 func (x *PayloadReached) Reset() {
 	*x = PayloadReached{}
-	mi := &file_proofline_v1_api_proto_msgTypes[118]
+	mi := &file_proofline_v1_api_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7925,7 +8074,7 @@ func (x *PayloadReached) String() string {
 func (*PayloadReached) ProtoMessage() {}
 
 func (x *PayloadReached) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[118]
+	mi := &file_proofline_v1_api_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7938,7 +8087,7 @@ func (x *PayloadReached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadReached.ProtoReflect.Descriptor instead.
 func (*PayloadReached) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{118}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *PayloadReached) GetNodeId() uint64 {
@@ -7974,7 +8123,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[119]
+	mi := &file_proofline_v1_api_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7986,7 +8135,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[119]
+	mi := &file_proofline_v1_api_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7999,7 +8148,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{119}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ChangeMembershipRequest) GetAdd() []*Member {
@@ -8042,7 +8191,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_proofline_v1_api_proto_msgTypes[120]
+	mi := &file_proofline_v1_api_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8054,7 +8203,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[120]
+	mi := &file_proofline_v1_api_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8067,7 +8216,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{120}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Member) GetNodeId() uint64 {
@@ -8107,7 +8256,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[121]
+	mi := &file_proofline_v1_api_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8119,7 +8268,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[121]
+	mi := &file_proofline_v1_api_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8132,7 +8281,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{121}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ChangeMembershipResponse) GetVoters() []uint64 {
@@ -8151,7 +8300,7 @@ type PutCertificatesRequest struct {
 
 func (x *PutCertificatesRequest) Reset() {
 	*x = PutCertificatesRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[122]
+	mi := &file_proofline_v1_api_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8163,7 +8312,7 @@ func (x *PutCertificatesRequest) String() string {
 func (*PutCertificatesRequest) ProtoMessage() {}
 
 func (x *PutCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[122]
+	mi := &file_proofline_v1_api_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8176,7 +8325,7 @@ func (x *PutCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*PutCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{122}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *PutCertificatesRequest) GetCertificates() [][]byte {
@@ -8196,7 +8345,7 @@ type PutCertificatesResponse struct {
 
 func (x *PutCertificatesResponse) Reset() {
 	*x = PutCertificatesResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[123]
+	mi := &file_proofline_v1_api_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8208,7 +8357,7 @@ func (x *PutCertificatesResponse) String() string {
 func (*PutCertificatesResponse) ProtoMessage() {}
 
 func (x *PutCertificatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[123]
+	mi := &file_proofline_v1_api_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8221,7 +8370,7 @@ func (x *PutCertificatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutCertificatesResponse.ProtoReflect.Descriptor instead.
 func (*PutCertificatesResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{123}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *PutCertificatesResponse) GetTaken() uint32 {
@@ -8247,7 +8396,7 @@ type GetCertificatesRequest struct {
 
 func (x *GetCertificatesRequest) Reset() {
 	*x = GetCertificatesRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[124]
+	mi := &file_proofline_v1_api_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8259,7 +8408,7 @@ func (x *GetCertificatesRequest) String() string {
 func (*GetCertificatesRequest) ProtoMessage() {}
 
 func (x *GetCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[124]
+	mi := &file_proofline_v1_api_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8272,7 +8421,7 @@ func (x *GetCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*GetCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{124}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *GetCertificatesRequest) GetPublicKeys() [][]byte {
@@ -8291,7 +8440,7 @@ type GetCertificatesResponse struct {
 
 func (x *GetCertificatesResponse) Reset() {
 	*x = GetCertificatesResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[125]
+	mi := &file_proofline_v1_api_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8303,7 +8452,7 @@ func (x *GetCertificatesResponse) String() string {
 func (*GetCertificatesResponse) ProtoMessage() {}
 
 func (x *GetCertificatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[125]
+	mi := &file_proofline_v1_api_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8316,7 +8465,7 @@ func (x *GetCertificatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCertificatesResponse.ProtoReflect.Descriptor instead.
 func (*GetCertificatesResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{125}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *GetCertificatesResponse) GetCertificates() []*Certificate {
@@ -8338,7 +8487,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_proofline_v1_api_proto_msgTypes[126]
+	mi := &file_proofline_v1_api_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8350,7 +8499,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[126]
+	mi := &file_proofline_v1_api_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8363,7 +8512,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{126}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *Certificate) GetPublicKeySha256() []byte {
@@ -8406,7 +8555,7 @@ type ListContainmentsRequest struct {
 
 func (x *ListContainmentsRequest) Reset() {
 	*x = ListContainmentsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[127]
+	mi := &file_proofline_v1_api_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8418,7 +8567,7 @@ func (x *ListContainmentsRequest) String() string {
 func (*ListContainmentsRequest) ProtoMessage() {}
 
 func (x *ListContainmentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[127]
+	mi := &file_proofline_v1_api_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8431,7 +8580,7 @@ func (x *ListContainmentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContainmentsRequest.ProtoReflect.Descriptor instead.
 func (*ListContainmentsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{127}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ListContainmentsRequest) GetTenantId() string {
@@ -8472,7 +8621,7 @@ type ListContainmentsResponse struct {
 
 func (x *ListContainmentsResponse) Reset() {
 	*x = ListContainmentsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[128]
+	mi := &file_proofline_v1_api_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8484,7 +8633,7 @@ func (x *ListContainmentsResponse) String() string {
 func (*ListContainmentsResponse) ProtoMessage() {}
 
 func (x *ListContainmentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[128]
+	mi := &file_proofline_v1_api_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8497,7 +8646,7 @@ func (x *ListContainmentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContainmentsResponse.ProtoReflect.Descriptor instead.
 func (*ListContainmentsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{128}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ListContainmentsResponse) GetContainments() []*ContainmentSummary {
@@ -8534,7 +8683,7 @@ type ContainmentSummary struct {
 
 func (x *ContainmentSummary) Reset() {
 	*x = ContainmentSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[129]
+	mi := &file_proofline_v1_api_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8546,7 +8695,7 @@ func (x *ContainmentSummary) String() string {
 func (*ContainmentSummary) ProtoMessage() {}
 
 func (x *ContainmentSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[129]
+	mi := &file_proofline_v1_api_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8559,7 +8708,7 @@ func (x *ContainmentSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContainmentSummary.ProtoReflect.Descriptor instead.
 func (*ContainmentSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{129}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ContainmentSummary) GetContainmentId() uint64 {
@@ -8657,7 +8806,7 @@ type GetContainmentStatusRequest struct {
 
 func (x *GetContainmentStatusRequest) Reset() {
 	*x = GetContainmentStatusRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[130]
+	mi := &file_proofline_v1_api_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8669,7 +8818,7 @@ func (x *GetContainmentStatusRequest) String() string {
 func (*GetContainmentStatusRequest) ProtoMessage() {}
 
 func (x *GetContainmentStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[130]
+	mi := &file_proofline_v1_api_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8682,7 +8831,7 @@ func (x *GetContainmentStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetContainmentStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetContainmentStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{130}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *GetContainmentStatusRequest) GetTenantId() string {
@@ -8715,7 +8864,7 @@ type GetContainmentStatusResponse struct {
 
 func (x *GetContainmentStatusResponse) Reset() {
 	*x = GetContainmentStatusResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[131]
+	mi := &file_proofline_v1_api_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8727,7 +8876,7 @@ func (x *GetContainmentStatusResponse) String() string {
 func (*GetContainmentStatusResponse) ProtoMessage() {}
 
 func (x *GetContainmentStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[131]
+	mi := &file_proofline_v1_api_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8740,7 +8889,7 @@ func (x *GetContainmentStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetContainmentStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetContainmentStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{131}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *GetContainmentStatusResponse) GetStatuses() []*ContainmentStatus {
@@ -8763,7 +8912,7 @@ type ContainmentStatus struct {
 
 func (x *ContainmentStatus) Reset() {
 	*x = ContainmentStatus{}
-	mi := &file_proofline_v1_api_proto_msgTypes[132]
+	mi := &file_proofline_v1_api_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8775,7 +8924,7 @@ func (x *ContainmentStatus) String() string {
 func (*ContainmentStatus) ProtoMessage() {}
 
 func (x *ContainmentStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[132]
+	mi := &file_proofline_v1_api_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8788,7 +8937,7 @@ func (x *ContainmentStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContainmentStatus.ProtoReflect.Descriptor instead.
 func (*ContainmentStatus) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{132}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ContainmentStatus) GetContainments() []*CoveringContainment {
@@ -8829,7 +8978,7 @@ type CoveringContainment struct {
 
 func (x *CoveringContainment) Reset() {
 	*x = CoveringContainment{}
-	mi := &file_proofline_v1_api_proto_msgTypes[133]
+	mi := &file_proofline_v1_api_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8841,7 +8990,7 @@ func (x *CoveringContainment) String() string {
 func (*CoveringContainment) ProtoMessage() {}
 
 func (x *CoveringContainment) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[133]
+	mi := &file_proofline_v1_api_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8854,7 +9003,7 @@ func (x *CoveringContainment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoveringContainment.ProtoReflect.Descriptor instead.
 func (*CoveringContainment) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{133}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *CoveringContainment) GetContainmentId() uint64 {
@@ -8881,7 +9030,7 @@ type WatchContainmentRequest struct {
 
 func (x *WatchContainmentRequest) Reset() {
 	*x = WatchContainmentRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[134]
+	mi := &file_proofline_v1_api_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8893,7 +9042,7 @@ func (x *WatchContainmentRequest) String() string {
 func (*WatchContainmentRequest) ProtoMessage() {}
 
 func (x *WatchContainmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[134]
+	mi := &file_proofline_v1_api_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8906,7 +9055,7 @@ func (x *WatchContainmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchContainmentRequest.ProtoReflect.Descriptor instead.
 func (*WatchContainmentRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{134}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *WatchContainmentRequest) GetTenantId() string {
@@ -8935,7 +9084,7 @@ type WatchContainmentResponse struct {
 
 func (x *WatchContainmentResponse) Reset() {
 	*x = WatchContainmentResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[135]
+	mi := &file_proofline_v1_api_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8947,7 +9096,7 @@ func (x *WatchContainmentResponse) String() string {
 func (*WatchContainmentResponse) ProtoMessage() {}
 
 func (x *WatchContainmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[135]
+	mi := &file_proofline_v1_api_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8960,7 +9109,7 @@ func (x *WatchContainmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchContainmentResponse.ProtoReflect.Descriptor instead.
 func (*WatchContainmentResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{135}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *WatchContainmentResponse) GetNextIndex() uint64 {
@@ -9002,7 +9151,7 @@ type ListOutletsRequest struct {
 
 func (x *ListOutletsRequest) Reset() {
 	*x = ListOutletsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[136]
+	mi := &file_proofline_v1_api_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9014,7 +9163,7 @@ func (x *ListOutletsRequest) String() string {
 func (*ListOutletsRequest) ProtoMessage() {}
 
 func (x *ListOutletsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[136]
+	mi := &file_proofline_v1_api_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9027,7 +9176,7 @@ func (x *ListOutletsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOutletsRequest.ProtoReflect.Descriptor instead.
 func (*ListOutletsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{136}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *ListOutletsRequest) GetTenantId() string {
@@ -9061,7 +9210,7 @@ type ListOutletsResponse struct {
 
 func (x *ListOutletsResponse) Reset() {
 	*x = ListOutletsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[137]
+	mi := &file_proofline_v1_api_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9073,7 +9222,7 @@ func (x *ListOutletsResponse) String() string {
 func (*ListOutletsResponse) ProtoMessage() {}
 
 func (x *ListOutletsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[137]
+	mi := &file_proofline_v1_api_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9086,7 +9235,7 @@ func (x *ListOutletsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOutletsResponse.ProtoReflect.Descriptor instead.
 func (*ListOutletsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{137}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ListOutletsResponse) GetOutlets() []*OutletStatus {
@@ -9120,7 +9269,7 @@ type OutletStatus struct {
 
 func (x *OutletStatus) Reset() {
 	*x = OutletStatus{}
-	mi := &file_proofline_v1_api_proto_msgTypes[138]
+	mi := &file_proofline_v1_api_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9132,7 +9281,7 @@ func (x *OutletStatus) String() string {
 func (*OutletStatus) ProtoMessage() {}
 
 func (x *OutletStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[138]
+	mi := &file_proofline_v1_api_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9145,7 +9294,7 @@ func (x *OutletStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutletStatus.ProtoReflect.Descriptor instead.
 func (*OutletStatus) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{138}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *OutletStatus) GetOutlet() *Outlet {
@@ -9222,7 +9371,7 @@ type OutletReadiness struct {
 
 func (x *OutletReadiness) Reset() {
 	*x = OutletReadiness{}
-	mi := &file_proofline_v1_api_proto_msgTypes[139]
+	mi := &file_proofline_v1_api_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9234,7 +9383,7 @@ func (x *OutletReadiness) String() string {
 func (*OutletReadiness) ProtoMessage() {}
 
 func (x *OutletReadiness) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[139]
+	mi := &file_proofline_v1_api_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9247,7 +9396,7 @@ func (x *OutletReadiness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutletReadiness.ProtoReflect.Descriptor instead.
 func (*OutletReadiness) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{139}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *OutletReadiness) GetNodeId() uint64 {
@@ -9277,7 +9426,7 @@ type ListDeliveriesRequest struct {
 
 func (x *ListDeliveriesRequest) Reset() {
 	*x = ListDeliveriesRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[140]
+	mi := &file_proofline_v1_api_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9289,7 +9438,7 @@ func (x *ListDeliveriesRequest) String() string {
 func (*ListDeliveriesRequest) ProtoMessage() {}
 
 func (x *ListDeliveriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[140]
+	mi := &file_proofline_v1_api_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9302,7 +9451,7 @@ func (x *ListDeliveriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeliveriesRequest.ProtoReflect.Descriptor instead.
 func (*ListDeliveriesRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{140}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ListDeliveriesRequest) GetTenantId() string {
@@ -9351,7 +9500,7 @@ type ListDeliveriesResponse struct {
 
 func (x *ListDeliveriesResponse) Reset() {
 	*x = ListDeliveriesResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[141]
+	mi := &file_proofline_v1_api_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9363,7 +9512,7 @@ func (x *ListDeliveriesResponse) String() string {
 func (*ListDeliveriesResponse) ProtoMessage() {}
 
 func (x *ListDeliveriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[141]
+	mi := &file_proofline_v1_api_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9376,7 +9525,7 @@ func (x *ListDeliveriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeliveriesResponse.ProtoReflect.Descriptor instead.
 func (*ListDeliveriesResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{141}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ListDeliveriesResponse) GetDeliveries() []*RecordedDelivery {
@@ -9413,7 +9562,7 @@ type RecordedDelivery struct {
 
 func (x *RecordedDelivery) Reset() {
 	*x = RecordedDelivery{}
-	mi := &file_proofline_v1_api_proto_msgTypes[142]
+	mi := &file_proofline_v1_api_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9425,7 +9574,7 @@ func (x *RecordedDelivery) String() string {
 func (*RecordedDelivery) ProtoMessage() {}
 
 func (x *RecordedDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[142]
+	mi := &file_proofline_v1_api_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9438,7 +9587,7 @@ func (x *RecordedDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordedDelivery.ProtoReflect.Descriptor instead.
 func (*RecordedDelivery) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{142}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *RecordedDelivery) GetIndex() uint64 {
@@ -9491,7 +9640,7 @@ type PendingDelivery struct {
 
 func (x *PendingDelivery) Reset() {
 	*x = PendingDelivery{}
-	mi := &file_proofline_v1_api_proto_msgTypes[143]
+	mi := &file_proofline_v1_api_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9503,7 +9652,7 @@ func (x *PendingDelivery) String() string {
 func (*PendingDelivery) ProtoMessage() {}
 
 func (x *PendingDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[143]
+	mi := &file_proofline_v1_api_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9516,7 +9665,7 @@ func (x *PendingDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingDelivery.ProtoReflect.Descriptor instead.
 func (*PendingDelivery) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{143}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *PendingDelivery) GetEntryIndex() uint64 {
@@ -9580,7 +9729,7 @@ type AfterContainmentRequest struct {
 
 func (x *AfterContainmentRequest) Reset() {
 	*x = AfterContainmentRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[144]
+	mi := &file_proofline_v1_api_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9592,7 +9741,7 @@ func (x *AfterContainmentRequest) String() string {
 func (*AfterContainmentRequest) ProtoMessage() {}
 
 func (x *AfterContainmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[144]
+	mi := &file_proofline_v1_api_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9605,7 +9754,7 @@ func (x *AfterContainmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AfterContainmentRequest.ProtoReflect.Descriptor instead.
 func (*AfterContainmentRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{144}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *AfterContainmentRequest) GetTenantId() string {
@@ -9648,7 +9797,7 @@ type AfterContainmentResponse struct {
 
 func (x *AfterContainmentResponse) Reset() {
 	*x = AfterContainmentResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[145]
+	mi := &file_proofline_v1_api_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9660,7 +9809,7 @@ func (x *AfterContainmentResponse) String() string {
 func (*AfterContainmentResponse) ProtoMessage() {}
 
 func (x *AfterContainmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[145]
+	mi := &file_proofline_v1_api_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9673,7 +9822,7 @@ func (x *AfterContainmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AfterContainmentResponse.ProtoReflect.Descriptor instead.
 func (*AfterContainmentResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{145}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *AfterContainmentResponse) GetContainment() *ContainmentSummary {
@@ -9717,7 +9866,7 @@ type AfterEntry struct {
 
 func (x *AfterEntry) Reset() {
 	*x = AfterEntry{}
-	mi := &file_proofline_v1_api_proto_msgTypes[146]
+	mi := &file_proofline_v1_api_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9729,7 +9878,7 @@ func (x *AfterEntry) String() string {
 func (*AfterEntry) ProtoMessage() {}
 
 func (x *AfterEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[146]
+	mi := &file_proofline_v1_api_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9742,7 +9891,7 @@ func (x *AfterEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AfterEntry.ProtoReflect.Descriptor instead.
 func (*AfterEntry) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{146}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *AfterEntry) GetIndex() uint64 {
@@ -9792,7 +9941,7 @@ type DeniedAction struct {
 
 func (x *DeniedAction) Reset() {
 	*x = DeniedAction{}
-	mi := &file_proofline_v1_api_proto_msgTypes[147]
+	mi := &file_proofline_v1_api_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9804,7 +9953,7 @@ func (x *DeniedAction) String() string {
 func (*DeniedAction) ProtoMessage() {}
 
 func (x *DeniedAction) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[147]
+	mi := &file_proofline_v1_api_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9817,7 +9966,7 @@ func (x *DeniedAction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeniedAction.ProtoReflect.Descriptor instead.
 func (*DeniedAction) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{147}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *DeniedAction) GetIntentIndex() uint64 {
@@ -9856,7 +10005,7 @@ type GetCallRequest struct {
 
 func (x *GetCallRequest) Reset() {
 	*x = GetCallRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[148]
+	mi := &file_proofline_v1_api_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9868,7 +10017,7 @@ func (x *GetCallRequest) String() string {
 func (*GetCallRequest) ProtoMessage() {}
 
 func (x *GetCallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[148]
+	mi := &file_proofline_v1_api_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9881,7 +10030,7 @@ func (x *GetCallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCallRequest.ProtoReflect.Descriptor instead.
 func (*GetCallRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{148}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *GetCallRequest) GetCollectorId() string {
@@ -9936,7 +10085,7 @@ type GetCallResponse struct {
 
 func (x *GetCallResponse) Reset() {
 	*x = GetCallResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[149]
+	mi := &file_proofline_v1_api_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9948,7 +10097,7 @@ func (x *GetCallResponse) String() string {
 func (*GetCallResponse) ProtoMessage() {}
 
 func (x *GetCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[149]
+	mi := &file_proofline_v1_api_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9961,7 +10110,7 @@ func (x *GetCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCallResponse.ProtoReflect.Descriptor instead.
 func (*GetCallResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{149}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *GetCallResponse) GetCalls() []*LoggedCall {
@@ -9992,7 +10141,7 @@ type LoggedCall struct {
 
 func (x *LoggedCall) Reset() {
 	*x = LoggedCall{}
-	mi := &file_proofline_v1_api_proto_msgTypes[150]
+	mi := &file_proofline_v1_api_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10004,7 +10153,7 @@ func (x *LoggedCall) String() string {
 func (*LoggedCall) ProtoMessage() {}
 
 func (x *LoggedCall) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[150]
+	mi := &file_proofline_v1_api_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10017,7 +10166,7 @@ func (x *LoggedCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoggedCall.ProtoReflect.Descriptor instead.
 func (*LoggedCall) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{150}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *LoggedCall) GetIndex() uint64 {
@@ -10613,7 +10762,7 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x06grants\x18\x01 \x03(\v2\x17.proofline.v1.RoleGrantR\x06grants\x12\x1d\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\fR\tnextAfter\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xd8\x02\n" +
+	"\x14ClusterStatusRequest\"\x8e\x03\n" +
 	"\x15ClusterStatusResponse\x12\x16\n" +
 	"\x06origin\x18\x01 \x01(\tR\x06origin\x12\x1b\n" +
 	"\tleader_id\x18\x02 \x01(\x04R\bleaderId\x12\x12\n" +
@@ -10624,7 +10773,24 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x19tenants_without_retention\x18\a \x03(\tR\x17tenantsWithoutRetention\x128\n" +
 	"\n" +
 	"redundancy\x18\b \x01(\v2\x18.proofline.v1.RedundancyR\n" +
-	"redundancy\"\x83\x02\n" +
+	"redundancy\x124\n" +
+	"\aclients\x18\t \x03(\v2\x1a.proofline.v1.ClientStatusR\aclients\"\x9a\x04\n" +
+	"\fClientStatus\x12\x1b\n" +
+	"\tspiffe_id\x18\x01 \x01(\tR\bspiffeId\x12(\n" +
+	"\x05roles\x18\x02 \x03(\x0e2\x12.proofline.v1.RoleR\x05roles\x12)\n" +
+	"\x11last_call_unix_ns\x18\x03 \x01(\x06R\x0elastCallUnixNs\x12\x18\n" +
+	"\arelease\x18\x04 \x01(\tR\arelease\x12.\n" +
+	"\x13apply_version_known\x18\x05 \x01(\rR\x11applyVersionKnown\x12\x1f\n" +
+	"\vreads_rules\x18\x06 \x01(\bR\n" +
+	"readsRules\x12*\n" +
+	"\x11public_key_sha256\x18\a \x01(\fR\x0fpublicKeySha256\x12)\n" +
+	"\x11not_before_unix_s\x18\b \x01(\x06R\x0enotBeforeUnixS\x12'\n" +
+	"\x10not_after_unix_s\x18\t \x01(\x06R\rnotAfterUnixS\x126\n" +
+	"\x18renewal_not_after_unix_s\x18\n" +
+	" \x01(\x06R\x14renewalNotAfterUnixS\x125\n" +
+	"\x17renewal_fetched_unix_ns\x18\v \x01(\x06R\x14renewalFetchedUnixNs\x12%\n" +
+	"\x0fshut_out_unix_s\x18\f \x01(\x06R\fshutOutUnixS\x12\x17\n" +
+	"\aat_risk\x18\r \x01(\bR\x06atRisk\"\x83\x02\n" +
 	"\n" +
 	"Redundancy\x12\x1e\n" +
 	"\n" +
@@ -10987,7 +11153,7 @@ func file_proofline_v1_api_proto_rawDescGZIP() []byte {
 }
 
 var file_proofline_v1_api_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_proofline_v1_api_proto_msgTypes = make([]protoimpl.MessageInfo, 151)
+var file_proofline_v1_api_proto_msgTypes = make([]protoimpl.MessageInfo, 152)
 var file_proofline_v1_api_proto_goTypes = []any{
 	(ApprovalState)(0),                   // 0: proofline.v1.ApprovalState
 	(HealthEffect)(0),                    // 1: proofline.v1.HealthEffect
@@ -11101,344 +11267,348 @@ var file_proofline_v1_api_proto_goTypes = []any{
 	(*ListGrantsResponse)(nil),           // 109: proofline.v1.ListGrantsResponse
 	(*ClusterStatusRequest)(nil),         // 110: proofline.v1.ClusterStatusRequest
 	(*ClusterStatusResponse)(nil),        // 111: proofline.v1.ClusterStatusResponse
-	(*Redundancy)(nil),                   // 112: proofline.v1.Redundancy
-	(*EndedLogCopies)(nil),               // 113: proofline.v1.EndedLogCopies
-	(*LogServer)(nil),                    // 114: proofline.v1.LogServer
-	(*NodeStatus)(nil),                   // 115: proofline.v1.NodeStatus
-	(*BackupRecord)(nil),                 // 116: proofline.v1.BackupRecord
-	(*HealthProblem)(nil),                // 117: proofline.v1.HealthProblem
-	(*Divergence)(nil),                   // 118: proofline.v1.Divergence
-	(*EndingCertificate)(nil),            // 119: proofline.v1.EndingCertificate
-	(*Unreached)(nil),                    // 120: proofline.v1.Unreached
-	(*PayloadProgress)(nil),              // 121: proofline.v1.PayloadProgress
-	(*PayloadReached)(nil),               // 122: proofline.v1.PayloadReached
-	(*ChangeMembershipRequest)(nil),      // 123: proofline.v1.ChangeMembershipRequest
-	(*Member)(nil),                       // 124: proofline.v1.Member
-	(*ChangeMembershipResponse)(nil),     // 125: proofline.v1.ChangeMembershipResponse
-	(*PutCertificatesRequest)(nil),       // 126: proofline.v1.PutCertificatesRequest
-	(*PutCertificatesResponse)(nil),      // 127: proofline.v1.PutCertificatesResponse
-	(*GetCertificatesRequest)(nil),       // 128: proofline.v1.GetCertificatesRequest
-	(*GetCertificatesResponse)(nil),      // 129: proofline.v1.GetCertificatesResponse
-	(*Certificate)(nil),                  // 130: proofline.v1.Certificate
-	(*ListContainmentsRequest)(nil),      // 131: proofline.v1.ListContainmentsRequest
-	(*ListContainmentsResponse)(nil),     // 132: proofline.v1.ListContainmentsResponse
-	(*ContainmentSummary)(nil),           // 133: proofline.v1.ContainmentSummary
-	(*GetContainmentStatusRequest)(nil),  // 134: proofline.v1.GetContainmentStatusRequest
-	(*GetContainmentStatusResponse)(nil), // 135: proofline.v1.GetContainmentStatusResponse
-	(*ContainmentStatus)(nil),            // 136: proofline.v1.ContainmentStatus
-	(*CoveringContainment)(nil),          // 137: proofline.v1.CoveringContainment
-	(*WatchContainmentRequest)(nil),      // 138: proofline.v1.WatchContainmentRequest
-	(*WatchContainmentResponse)(nil),     // 139: proofline.v1.WatchContainmentResponse
-	(*ListOutletsRequest)(nil),           // 140: proofline.v1.ListOutletsRequest
-	(*ListOutletsResponse)(nil),          // 141: proofline.v1.ListOutletsResponse
-	(*OutletStatus)(nil),                 // 142: proofline.v1.OutletStatus
-	(*OutletReadiness)(nil),              // 143: proofline.v1.OutletReadiness
-	(*ListDeliveriesRequest)(nil),        // 144: proofline.v1.ListDeliveriesRequest
-	(*ListDeliveriesResponse)(nil),       // 145: proofline.v1.ListDeliveriesResponse
-	(*RecordedDelivery)(nil),             // 146: proofline.v1.RecordedDelivery
-	(*PendingDelivery)(nil),              // 147: proofline.v1.PendingDelivery
-	(*AfterContainmentRequest)(nil),      // 148: proofline.v1.AfterContainmentRequest
-	(*AfterContainmentResponse)(nil),     // 149: proofline.v1.AfterContainmentResponse
-	(*AfterEntry)(nil),                   // 150: proofline.v1.AfterEntry
-	(*DeniedAction)(nil),                 // 151: proofline.v1.DeniedAction
-	(*GetCallRequest)(nil),               // 152: proofline.v1.GetCallRequest
-	(*GetCallResponse)(nil),              // 153: proofline.v1.GetCallResponse
-	(*LoggedCall)(nil),                   // 154: proofline.v1.LoggedCall
-	(*NodeKey)(nil),                      // 155: proofline.v1.NodeKey
-	(*Predecessor)(nil),                  // 156: proofline.v1.Predecessor
-	(*ProvenEntry)(nil),                  // 157: proofline.v1.ProvenEntry
-	(AccessKind)(0),                      // 158: proofline.v1.AccessKind
-	(*RoleGrant)(nil),                    // 159: proofline.v1.RoleGrant
-	(*InheritedRow)(nil),                 // 160: proofline.v1.InheritedRow
-	(*BatchStatement)(nil),               // 161: proofline.v1.BatchStatement
-	(*IndexedEntry)(nil),                 // 162: proofline.v1.IndexedEntry
-	(*SignedOpenLane)(nil),               // 163: proofline.v1.SignedOpenLane
-	(*Batch)(nil),                        // 164: proofline.v1.Batch
-	(Verdict)(0),                         // 165: proofline.v1.Verdict
-	(RejectionReason)(0),                 // 166: proofline.v1.RejectionReason
-	(*Finding)(nil),                      // 167: proofline.v1.Finding
-	(*TokenGrant)(nil),                   // 168: proofline.v1.TokenGrant
-	(TokenRefusal)(0),                    // 169: proofline.v1.TokenRefusal
-	(*RegisterTokenKey)(nil),             // 170: proofline.v1.RegisterTokenKey
-	(*RuleBundle)(nil),                   // 171: proofline.v1.RuleBundle
-	(*Principal)(nil),                    // 172: proofline.v1.Principal
-	(*ActionIntent)(nil),                 // 173: proofline.v1.ActionIntent
-	(*Commitment)(nil),                   // 174: proofline.v1.Commitment
-	(*Provenance)(nil),                   // 175: proofline.v1.Provenance
-	(Severity)(0),                        // 176: proofline.v1.Severity
-	(IncidentCause)(0),                   // 177: proofline.v1.IncidentCause
-	(IncidentStage)(0),                   // 178: proofline.v1.IncidentStage
-	(*Target)(nil),                       // 179: proofline.v1.Target
-	(*DeclarePurpose)(nil),               // 180: proofline.v1.DeclarePurpose
-	(*RegisterServer)(nil),               // 181: proofline.v1.RegisterServer
-	(*RegisterCollector)(nil),            // 182: proofline.v1.RegisterCollector
-	(Vantage)(0),                         // 183: proofline.v1.Vantage
-	(*SessionMember)(nil),                // 184: proofline.v1.SessionMember
-	(*SessionProof)(nil),                 // 185: proofline.v1.SessionProof
-	(*LineageQuestion)(nil),              // 186: proofline.v1.LineageQuestion
-	(*SignedCommand)(nil),                // 187: proofline.v1.SignedCommand
-	(AgentState)(0),                      // 188: proofline.v1.AgentState
-	(*Deployment)(nil),                   // 189: proofline.v1.Deployment
-	(*OperatorKey)(nil),                  // 190: proofline.v1.OperatorKey
-	(*RegisterPasskey)(nil),              // 191: proofline.v1.RegisterPasskey
-	(ContainmentAction)(0),               // 192: proofline.v1.ContainmentAction
-	(*IdentityInUse)(nil),                // 193: proofline.v1.IdentityInUse
-	(*Containment)(nil),                  // 194: proofline.v1.Containment
-	(*Outlet)(nil),                       // 195: proofline.v1.Outlet
-	(OutletState)(0),                     // 196: proofline.v1.OutletState
-	(*OutletDelivery)(nil),               // 197: proofline.v1.OutletDelivery
-	(*Signal)(nil),                       // 198: proofline.v1.Signal
-	(*ReadTenantRecordRequest)(nil),      // 199: proofline.v1.ReadTenantRecordRequest
-	(*ListAttestationsRequest)(nil),      // 200: proofline.v1.ListAttestationsRequest
-	(*LineagePage)(nil),                  // 201: proofline.v1.LineagePage
-	(*TenantRecordPage)(nil),             // 202: proofline.v1.TenantRecordPage
-	(*ListAttestationsResponse)(nil),     // 203: proofline.v1.ListAttestationsResponse
+	(*ClientStatus)(nil),                 // 112: proofline.v1.ClientStatus
+	(*Redundancy)(nil),                   // 113: proofline.v1.Redundancy
+	(*EndedLogCopies)(nil),               // 114: proofline.v1.EndedLogCopies
+	(*LogServer)(nil),                    // 115: proofline.v1.LogServer
+	(*NodeStatus)(nil),                   // 116: proofline.v1.NodeStatus
+	(*BackupRecord)(nil),                 // 117: proofline.v1.BackupRecord
+	(*HealthProblem)(nil),                // 118: proofline.v1.HealthProblem
+	(*Divergence)(nil),                   // 119: proofline.v1.Divergence
+	(*EndingCertificate)(nil),            // 120: proofline.v1.EndingCertificate
+	(*Unreached)(nil),                    // 121: proofline.v1.Unreached
+	(*PayloadProgress)(nil),              // 122: proofline.v1.PayloadProgress
+	(*PayloadReached)(nil),               // 123: proofline.v1.PayloadReached
+	(*ChangeMembershipRequest)(nil),      // 124: proofline.v1.ChangeMembershipRequest
+	(*Member)(nil),                       // 125: proofline.v1.Member
+	(*ChangeMembershipResponse)(nil),     // 126: proofline.v1.ChangeMembershipResponse
+	(*PutCertificatesRequest)(nil),       // 127: proofline.v1.PutCertificatesRequest
+	(*PutCertificatesResponse)(nil),      // 128: proofline.v1.PutCertificatesResponse
+	(*GetCertificatesRequest)(nil),       // 129: proofline.v1.GetCertificatesRequest
+	(*GetCertificatesResponse)(nil),      // 130: proofline.v1.GetCertificatesResponse
+	(*Certificate)(nil),                  // 131: proofline.v1.Certificate
+	(*ListContainmentsRequest)(nil),      // 132: proofline.v1.ListContainmentsRequest
+	(*ListContainmentsResponse)(nil),     // 133: proofline.v1.ListContainmentsResponse
+	(*ContainmentSummary)(nil),           // 134: proofline.v1.ContainmentSummary
+	(*GetContainmentStatusRequest)(nil),  // 135: proofline.v1.GetContainmentStatusRequest
+	(*GetContainmentStatusResponse)(nil), // 136: proofline.v1.GetContainmentStatusResponse
+	(*ContainmentStatus)(nil),            // 137: proofline.v1.ContainmentStatus
+	(*CoveringContainment)(nil),          // 138: proofline.v1.CoveringContainment
+	(*WatchContainmentRequest)(nil),      // 139: proofline.v1.WatchContainmentRequest
+	(*WatchContainmentResponse)(nil),     // 140: proofline.v1.WatchContainmentResponse
+	(*ListOutletsRequest)(nil),           // 141: proofline.v1.ListOutletsRequest
+	(*ListOutletsResponse)(nil),          // 142: proofline.v1.ListOutletsResponse
+	(*OutletStatus)(nil),                 // 143: proofline.v1.OutletStatus
+	(*OutletReadiness)(nil),              // 144: proofline.v1.OutletReadiness
+	(*ListDeliveriesRequest)(nil),        // 145: proofline.v1.ListDeliveriesRequest
+	(*ListDeliveriesResponse)(nil),       // 146: proofline.v1.ListDeliveriesResponse
+	(*RecordedDelivery)(nil),             // 147: proofline.v1.RecordedDelivery
+	(*PendingDelivery)(nil),              // 148: proofline.v1.PendingDelivery
+	(*AfterContainmentRequest)(nil),      // 149: proofline.v1.AfterContainmentRequest
+	(*AfterContainmentResponse)(nil),     // 150: proofline.v1.AfterContainmentResponse
+	(*AfterEntry)(nil),                   // 151: proofline.v1.AfterEntry
+	(*DeniedAction)(nil),                 // 152: proofline.v1.DeniedAction
+	(*GetCallRequest)(nil),               // 153: proofline.v1.GetCallRequest
+	(*GetCallResponse)(nil),              // 154: proofline.v1.GetCallResponse
+	(*LoggedCall)(nil),                   // 155: proofline.v1.LoggedCall
+	(*NodeKey)(nil),                      // 156: proofline.v1.NodeKey
+	(*Predecessor)(nil),                  // 157: proofline.v1.Predecessor
+	(*ProvenEntry)(nil),                  // 158: proofline.v1.ProvenEntry
+	(AccessKind)(0),                      // 159: proofline.v1.AccessKind
+	(*RoleGrant)(nil),                    // 160: proofline.v1.RoleGrant
+	(*InheritedRow)(nil),                 // 161: proofline.v1.InheritedRow
+	(*BatchStatement)(nil),               // 162: proofline.v1.BatchStatement
+	(*IndexedEntry)(nil),                 // 163: proofline.v1.IndexedEntry
+	(*SignedOpenLane)(nil),               // 164: proofline.v1.SignedOpenLane
+	(*Batch)(nil),                        // 165: proofline.v1.Batch
+	(Verdict)(0),                         // 166: proofline.v1.Verdict
+	(RejectionReason)(0),                 // 167: proofline.v1.RejectionReason
+	(*Finding)(nil),                      // 168: proofline.v1.Finding
+	(*TokenGrant)(nil),                   // 169: proofline.v1.TokenGrant
+	(TokenRefusal)(0),                    // 170: proofline.v1.TokenRefusal
+	(*RegisterTokenKey)(nil),             // 171: proofline.v1.RegisterTokenKey
+	(*RuleBundle)(nil),                   // 172: proofline.v1.RuleBundle
+	(*Principal)(nil),                    // 173: proofline.v1.Principal
+	(*ActionIntent)(nil),                 // 174: proofline.v1.ActionIntent
+	(*Commitment)(nil),                   // 175: proofline.v1.Commitment
+	(*Provenance)(nil),                   // 176: proofline.v1.Provenance
+	(Severity)(0),                        // 177: proofline.v1.Severity
+	(IncidentCause)(0),                   // 178: proofline.v1.IncidentCause
+	(IncidentStage)(0),                   // 179: proofline.v1.IncidentStage
+	(*Target)(nil),                       // 180: proofline.v1.Target
+	(*DeclarePurpose)(nil),               // 181: proofline.v1.DeclarePurpose
+	(*RegisterServer)(nil),               // 182: proofline.v1.RegisterServer
+	(*RegisterCollector)(nil),            // 183: proofline.v1.RegisterCollector
+	(Vantage)(0),                         // 184: proofline.v1.Vantage
+	(*SessionMember)(nil),                // 185: proofline.v1.SessionMember
+	(*SessionProof)(nil),                 // 186: proofline.v1.SessionProof
+	(*LineageQuestion)(nil),              // 187: proofline.v1.LineageQuestion
+	(*SignedCommand)(nil),                // 188: proofline.v1.SignedCommand
+	(AgentState)(0),                      // 189: proofline.v1.AgentState
+	(*Deployment)(nil),                   // 190: proofline.v1.Deployment
+	(*OperatorKey)(nil),                  // 191: proofline.v1.OperatorKey
+	(*RegisterPasskey)(nil),              // 192: proofline.v1.RegisterPasskey
+	(Role)(0),                            // 193: proofline.v1.Role
+	(ContainmentAction)(0),               // 194: proofline.v1.ContainmentAction
+	(*IdentityInUse)(nil),                // 195: proofline.v1.IdentityInUse
+	(*Containment)(nil),                  // 196: proofline.v1.Containment
+	(*Outlet)(nil),                       // 197: proofline.v1.Outlet
+	(OutletState)(0),                     // 198: proofline.v1.OutletState
+	(*OutletDelivery)(nil),               // 199: proofline.v1.OutletDelivery
+	(*Signal)(nil),                       // 200: proofline.v1.Signal
+	(*ReadTenantRecordRequest)(nil),      // 201: proofline.v1.ReadTenantRecordRequest
+	(*ListAttestationsRequest)(nil),      // 202: proofline.v1.ListAttestationsRequest
+	(*LineagePage)(nil),                  // 203: proofline.v1.LineagePage
+	(*TenantRecordPage)(nil),             // 204: proofline.v1.TenantRecordPage
+	(*ListAttestationsResponse)(nil),     // 205: proofline.v1.ListAttestationsResponse
 }
 var file_proofline_v1_api_proto_depIdxs = []int32{
 	6,   // 0: proofline.v1.ListLogsResponse.logs:type_name -> proofline.v1.LogSummary
-	155, // 1: proofline.v1.LogSummary.nodes:type_name -> proofline.v1.NodeKey
-	156, // 2: proofline.v1.LogSummary.end:type_name -> proofline.v1.Predecessor
-	157, // 3: proofline.v1.LogSummary.last:type_name -> proofline.v1.ProvenEntry
+	156, // 1: proofline.v1.LogSummary.nodes:type_name -> proofline.v1.NodeKey
+	157, // 2: proofline.v1.LogSummary.end:type_name -> proofline.v1.Predecessor
+	158, // 3: proofline.v1.LogSummary.last:type_name -> proofline.v1.ProvenEntry
 	9,   // 4: proofline.v1.PrepareSuccessorResponse.voters:type_name -> proofline.v1.Readiness
 	9,   // 5: proofline.v1.PrepareSuccessorResponse.witnesses:type_name -> proofline.v1.Readiness
-	158, // 6: proofline.v1.AdmitReaderRequest.kind:type_name -> proofline.v1.AccessKind
-	159, // 7: proofline.v1.AdmitReaderResponse.grants:type_name -> proofline.v1.RoleGrant
-	160, // 8: proofline.v1.ProveRowsResponse.rows:type_name -> proofline.v1.InheritedRow
-	161, // 9: proofline.v1.SignaturesPage.statements:type_name -> proofline.v1.BatchStatement
-	162, // 10: proofline.v1.SignaturesPage.facts:type_name -> proofline.v1.IndexedEntry
+	159, // 6: proofline.v1.AdmitReaderRequest.kind:type_name -> proofline.v1.AccessKind
+	160, // 7: proofline.v1.AdmitReaderResponse.grants:type_name -> proofline.v1.RoleGrant
+	161, // 8: proofline.v1.ProveRowsResponse.rows:type_name -> proofline.v1.InheritedRow
+	162, // 9: proofline.v1.SignaturesPage.statements:type_name -> proofline.v1.BatchStatement
+	163, // 10: proofline.v1.SignaturesPage.facts:type_name -> proofline.v1.IndexedEntry
 	73,  // 11: proofline.v1.BackupHead.former:type_name -> proofline.v1.FormerCheckpoint
-	162, // 12: proofline.v1.BackupHead.registrations:type_name -> proofline.v1.IndexedEntry
-	163, // 13: proofline.v1.OpenLaneRequest.open:type_name -> proofline.v1.SignedOpenLane
+	163, // 12: proofline.v1.BackupHead.registrations:type_name -> proofline.v1.IndexedEntry
+	164, // 13: proofline.v1.OpenLaneRequest.open:type_name -> proofline.v1.SignedOpenLane
 	21,  // 14: proofline.v1.OpenLaneResponse.last:type_name -> proofline.v1.LaneHead
-	164, // 15: proofline.v1.AppendRequest.batch:type_name -> proofline.v1.Batch
+	165, // 15: proofline.v1.AppendRequest.batch:type_name -> proofline.v1.Batch
 	24,  // 16: proofline.v1.AppendResponse.events:type_name -> proofline.v1.EventReceipt
-	165, // 17: proofline.v1.EventReceipt.verdict:type_name -> proofline.v1.Verdict
-	166, // 18: proofline.v1.EventReceipt.rejection:type_name -> proofline.v1.RejectionReason
-	167, // 19: proofline.v1.EventReceipt.findings:type_name -> proofline.v1.Finding
-	168, // 20: proofline.v1.EventReceipt.token:type_name -> proofline.v1.TokenGrant
-	164, // 21: proofline.v1.ProposeRequest.batch:type_name -> proofline.v1.Batch
-	165, // 22: proofline.v1.ProposeResponse.verdict:type_name -> proofline.v1.Verdict
-	166, // 23: proofline.v1.ProposeResponse.rejection:type_name -> proofline.v1.RejectionReason
-	167, // 24: proofline.v1.ProposeResponse.findings:type_name -> proofline.v1.Finding
-	168, // 25: proofline.v1.ProposeResponse.token:type_name -> proofline.v1.TokenGrant
-	169, // 26: proofline.v1.CheckTokenResponse.refusal:type_name -> proofline.v1.TokenRefusal
+	166, // 17: proofline.v1.EventReceipt.verdict:type_name -> proofline.v1.Verdict
+	167, // 18: proofline.v1.EventReceipt.rejection:type_name -> proofline.v1.RejectionReason
+	168, // 19: proofline.v1.EventReceipt.findings:type_name -> proofline.v1.Finding
+	169, // 20: proofline.v1.EventReceipt.token:type_name -> proofline.v1.TokenGrant
+	165, // 21: proofline.v1.ProposeRequest.batch:type_name -> proofline.v1.Batch
+	166, // 22: proofline.v1.ProposeResponse.verdict:type_name -> proofline.v1.Verdict
+	167, // 23: proofline.v1.ProposeResponse.rejection:type_name -> proofline.v1.RejectionReason
+	168, // 24: proofline.v1.ProposeResponse.findings:type_name -> proofline.v1.Finding
+	169, // 25: proofline.v1.ProposeResponse.token:type_name -> proofline.v1.TokenGrant
+	170, // 26: proofline.v1.CheckTokenResponse.refusal:type_name -> proofline.v1.TokenRefusal
 	31,  // 27: proofline.v1.ListTokenKeysResponse.keys:type_name -> proofline.v1.RegisteredTokenKey
-	170, // 28: proofline.v1.RegisteredTokenKey.registration:type_name -> proofline.v1.RegisterTokenKey
+	171, // 28: proofline.v1.RegisteredTokenKey.registration:type_name -> proofline.v1.RegisterTokenKey
 	0,   // 29: proofline.v1.AwaitApprovalsResponse.states:type_name -> proofline.v1.ApprovalState
 	38,  // 30: proofline.v1.GetRulesResponse.rule_set:type_name -> proofline.v1.RuleSetSummary
 	38,  // 31: proofline.v1.GetRulesResponse.activations:type_name -> proofline.v1.RuleSetSummary
-	171, // 32: proofline.v1.GetRulesResponse.bundle:type_name -> proofline.v1.RuleBundle
+	172, // 32: proofline.v1.GetRulesResponse.bundle:type_name -> proofline.v1.RuleBundle
 	41,  // 33: proofline.v1.ListApprovalsResponse.approvals:type_name -> proofline.v1.Approval
-	172, // 34: proofline.v1.Approval.requester:type_name -> proofline.v1.Principal
-	165, // 35: proofline.v1.Approval.verdict:type_name -> proofline.v1.Verdict
-	173, // 36: proofline.v1.Approval.intent:type_name -> proofline.v1.ActionIntent
-	174, // 37: proofline.v1.Approval.payloads:type_name -> proofline.v1.Commitment
-	175, // 38: proofline.v1.Approval.provenance:type_name -> proofline.v1.Provenance
+	173, // 34: proofline.v1.Approval.requester:type_name -> proofline.v1.Principal
+	166, // 35: proofline.v1.Approval.verdict:type_name -> proofline.v1.Verdict
+	174, // 36: proofline.v1.Approval.intent:type_name -> proofline.v1.ActionIntent
+	175, // 37: proofline.v1.Approval.payloads:type_name -> proofline.v1.Commitment
+	176, // 38: proofline.v1.Approval.provenance:type_name -> proofline.v1.Provenance
 	42,  // 39: proofline.v1.Approval.resolution:type_name -> proofline.v1.OperatorDecision
 	42,  // 40: proofline.v1.Approval.withdrawal:type_name -> proofline.v1.OperatorDecision
 	45,  // 41: proofline.v1.ListUnresolvedResponse.intents:type_name -> proofline.v1.UnresolvedIntent
 	48,  // 42: proofline.v1.ListIncidentsResponse.incidents:type_name -> proofline.v1.IncidentSummary
-	176, // 43: proofline.v1.IncidentSummary.severity:type_name -> proofline.v1.Severity
+	177, // 43: proofline.v1.IncidentSummary.severity:type_name -> proofline.v1.Severity
 	49,  // 44: proofline.v1.IncidentSummary.steps:type_name -> proofline.v1.IncidentStep
-	177, // 45: proofline.v1.IncidentSummary.cause:type_name -> proofline.v1.IncidentCause
-	178, // 46: proofline.v1.IncidentSummary.next:type_name -> proofline.v1.IncidentStage
-	178, // 47: proofline.v1.IncidentStep.stage:type_name -> proofline.v1.IncidentStage
+	178, // 45: proofline.v1.IncidentSummary.cause:type_name -> proofline.v1.IncidentCause
+	179, // 46: proofline.v1.IncidentSummary.next:type_name -> proofline.v1.IncidentStage
+	179, // 47: proofline.v1.IncidentStep.stage:type_name -> proofline.v1.IncidentStage
 	52,  // 48: proofline.v1.ListHoldsResponse.holds:type_name -> proofline.v1.HoldSummary
-	179, // 49: proofline.v1.HoldSummary.target:type_name -> proofline.v1.Target
-	180, // 50: proofline.v1.ListPurposesResponse.purposes:type_name -> proofline.v1.DeclarePurpose
+	180, // 49: proofline.v1.HoldSummary.target:type_name -> proofline.v1.Target
+	181, // 50: proofline.v1.ListPurposesResponse.purposes:type_name -> proofline.v1.DeclarePurpose
 	57,  // 51: proofline.v1.ListServersResponse.servers:type_name -> proofline.v1.ServerSummary
-	181, // 52: proofline.v1.ServerSummary.registration:type_name -> proofline.v1.RegisterServer
+	182, // 52: proofline.v1.ServerSummary.registration:type_name -> proofline.v1.RegisterServer
 	60,  // 53: proofline.v1.ListToolsResponse.tools:type_name -> proofline.v1.ToolSummary
 	21,  // 54: proofline.v1.GetCollectorHeadResponse.last:type_name -> proofline.v1.LaneHead
-	182, // 55: proofline.v1.GetCollectorHeadResponse.registration:type_name -> proofline.v1.RegisterCollector
+	183, // 55: proofline.v1.GetCollectorHeadResponse.registration:type_name -> proofline.v1.RegisterCollector
 	64,  // 56: proofline.v1.FindEventsRequest.events:type_name -> proofline.v1.EventName
-	183, // 57: proofline.v1.GetSessionBindingRequest.vantage:type_name -> proofline.v1.Vantage
-	172, // 58: proofline.v1.GetSessionBindingResponse.initiator:type_name -> proofline.v1.Principal
+	184, // 57: proofline.v1.GetSessionBindingRequest.vantage:type_name -> proofline.v1.Vantage
+	173, // 58: proofline.v1.GetSessionBindingResponse.initiator:type_name -> proofline.v1.Principal
 	70,  // 59: proofline.v1.ListErasuresResponse.erasures:type_name -> proofline.v1.ErasureSummary
 	73,  // 60: proofline.v1.GetCheckpointResponse.former:type_name -> proofline.v1.FormerCheckpoint
 	81,  // 61: proofline.v1.ListSessionsResponse.sessions:type_name -> proofline.v1.SessionSummary
-	172, // 62: proofline.v1.SessionSummary.initiator:type_name -> proofline.v1.Principal
+	173, // 62: proofline.v1.SessionSummary.initiator:type_name -> proofline.v1.Principal
 	81,  // 63: proofline.v1.ListSessionResponse.session:type_name -> proofline.v1.SessionSummary
-	184, // 64: proofline.v1.ListSessionResponse.members:type_name -> proofline.v1.SessionMember
-	161, // 65: proofline.v1.ListSessionResponse.statements:type_name -> proofline.v1.BatchStatement
-	157, // 66: proofline.v1.ListSessionResponse.last:type_name -> proofline.v1.ProvenEntry
-	157, // 67: proofline.v1.ProveOwnEntryResponse.entry:type_name -> proofline.v1.ProvenEntry
-	185, // 68: proofline.v1.GetSessionProofResponse.proof:type_name -> proofline.v1.SessionProof
-	186, // 69: proofline.v1.TraceLineageRequest.question:type_name -> proofline.v1.LineageQuestion
-	158, // 70: proofline.v1.TraceLineageRequest.kind:type_name -> proofline.v1.AccessKind
-	157, // 71: proofline.v1.GetRegistrationsResponse.registrations:type_name -> proofline.v1.ProvenEntry
-	187, // 72: proofline.v1.SubmitCommandRequest.command:type_name -> proofline.v1.SignedCommand
-	188, // 73: proofline.v1.ListAgentsRequest.state:type_name -> proofline.v1.AgentState
+	185, // 64: proofline.v1.ListSessionResponse.members:type_name -> proofline.v1.SessionMember
+	162, // 65: proofline.v1.ListSessionResponse.statements:type_name -> proofline.v1.BatchStatement
+	158, // 66: proofline.v1.ListSessionResponse.last:type_name -> proofline.v1.ProvenEntry
+	158, // 67: proofline.v1.ProveOwnEntryResponse.entry:type_name -> proofline.v1.ProvenEntry
+	186, // 68: proofline.v1.GetSessionProofResponse.proof:type_name -> proofline.v1.SessionProof
+	187, // 69: proofline.v1.TraceLineageRequest.question:type_name -> proofline.v1.LineageQuestion
+	159, // 70: proofline.v1.TraceLineageRequest.kind:type_name -> proofline.v1.AccessKind
+	158, // 71: proofline.v1.GetRegistrationsResponse.registrations:type_name -> proofline.v1.ProvenEntry
+	188, // 72: proofline.v1.SubmitCommandRequest.command:type_name -> proofline.v1.SignedCommand
+	189, // 73: proofline.v1.ListAgentsRequest.state:type_name -> proofline.v1.AgentState
 	101, // 74: proofline.v1.ListAgentsResponse.agents:type_name -> proofline.v1.AgentSummary
-	188, // 75: proofline.v1.AgentSummary.state:type_name -> proofline.v1.AgentState
-	189, // 76: proofline.v1.AgentSummary.deployment:type_name -> proofline.v1.Deployment
+	189, // 75: proofline.v1.AgentSummary.state:type_name -> proofline.v1.AgentState
+	190, // 76: proofline.v1.AgentSummary.deployment:type_name -> proofline.v1.Deployment
 	104, // 77: proofline.v1.ListCollectorsResponse.collectors:type_name -> proofline.v1.CollectorSummary
-	182, // 78: proofline.v1.CollectorSummary.registration:type_name -> proofline.v1.RegisterCollector
+	183, // 78: proofline.v1.CollectorSummary.registration:type_name -> proofline.v1.RegisterCollector
 	107, // 79: proofline.v1.ListOperatorsResponse.operators:type_name -> proofline.v1.OperatorSummary
-	190, // 80: proofline.v1.OperatorSummary.operator:type_name -> proofline.v1.OperatorKey
-	191, // 81: proofline.v1.OperatorSummary.passkeys:type_name -> proofline.v1.RegisterPasskey
-	159, // 82: proofline.v1.ListGrantsResponse.grants:type_name -> proofline.v1.RoleGrant
-	115, // 83: proofline.v1.ClusterStatusResponse.nodes:type_name -> proofline.v1.NodeStatus
-	112, // 84: proofline.v1.ClusterStatusResponse.redundancy:type_name -> proofline.v1.Redundancy
-	113, // 85: proofline.v1.Redundancy.ended_logs:type_name -> proofline.v1.EndedLogCopies
-	2,   // 86: proofline.v1.NodeStatus.role:type_name -> proofline.v1.NodeRole
-	121, // 87: proofline.v1.NodeStatus.payloads:type_name -> proofline.v1.PayloadProgress
-	120, // 88: proofline.v1.NodeStatus.unreached:type_name -> proofline.v1.Unreached
-	119, // 89: proofline.v1.NodeStatus.ending:type_name -> proofline.v1.EndingCertificate
-	118, // 90: proofline.v1.NodeStatus.diverged:type_name -> proofline.v1.Divergence
-	117, // 91: proofline.v1.NodeStatus.problems:type_name -> proofline.v1.HealthProblem
-	116, // 92: proofline.v1.NodeStatus.backups:type_name -> proofline.v1.BackupRecord
-	1,   // 93: proofline.v1.HealthProblem.effect:type_name -> proofline.v1.HealthEffect
-	122, // 94: proofline.v1.PayloadProgress.reached:type_name -> proofline.v1.PayloadReached
-	124, // 95: proofline.v1.ChangeMembershipRequest.add:type_name -> proofline.v1.Member
-	130, // 96: proofline.v1.GetCertificatesResponse.certificates:type_name -> proofline.v1.Certificate
-	133, // 97: proofline.v1.ListContainmentsResponse.containments:type_name -> proofline.v1.ContainmentSummary
-	192, // 98: proofline.v1.ContainmentSummary.action:type_name -> proofline.v1.ContainmentAction
-	179, // 99: proofline.v1.ContainmentSummary.targets:type_name -> proofline.v1.Target
-	193, // 100: proofline.v1.ContainmentSummary.in_use:type_name -> proofline.v1.IdentityInUse
-	42,  // 101: proofline.v1.ContainmentSummary.order:type_name -> proofline.v1.OperatorDecision
-	42,  // 102: proofline.v1.ContainmentSummary.release:type_name -> proofline.v1.OperatorDecision
-	179, // 103: proofline.v1.GetContainmentStatusRequest.subjects:type_name -> proofline.v1.Target
-	136, // 104: proofline.v1.GetContainmentStatusResponse.statuses:type_name -> proofline.v1.ContainmentStatus
-	137, // 105: proofline.v1.ContainmentStatus.containments:type_name -> proofline.v1.CoveringContainment
-	192, // 106: proofline.v1.CoveringContainment.action:type_name -> proofline.v1.ContainmentAction
-	194, // 107: proofline.v1.WatchContainmentResponse.containment:type_name -> proofline.v1.Containment
-	142, // 108: proofline.v1.ListOutletsResponse.outlets:type_name -> proofline.v1.OutletStatus
-	195, // 109: proofline.v1.OutletStatus.outlet:type_name -> proofline.v1.Outlet
-	196, // 110: proofline.v1.OutletStatus.state:type_name -> proofline.v1.OutletState
-	197, // 111: proofline.v1.OutletStatus.last:type_name -> proofline.v1.OutletDelivery
-	143, // 112: proofline.v1.OutletStatus.nodes:type_name -> proofline.v1.OutletReadiness
-	146, // 113: proofline.v1.ListDeliveriesResponse.deliveries:type_name -> proofline.v1.RecordedDelivery
-	147, // 114: proofline.v1.ListDeliveriesResponse.pending:type_name -> proofline.v1.PendingDelivery
-	197, // 115: proofline.v1.RecordedDelivery.delivery:type_name -> proofline.v1.OutletDelivery
-	198, // 116: proofline.v1.PendingDelivery.signal:type_name -> proofline.v1.Signal
-	133, // 117: proofline.v1.AfterContainmentResponse.containment:type_name -> proofline.v1.ContainmentSummary
-	150, // 118: proofline.v1.AfterContainmentResponse.entries:type_name -> proofline.v1.AfterEntry
-	151, // 119: proofline.v1.AfterEntry.carried_out:type_name -> proofline.v1.DeniedAction
-	151, // 120: proofline.v1.AfterEntry.ended:type_name -> proofline.v1.DeniedAction
-	183, // 121: proofline.v1.GetCallRequest.vantage:type_name -> proofline.v1.Vantage
-	173, // 122: proofline.v1.GetCallRequest.intent:type_name -> proofline.v1.ActionIntent
-	154, // 123: proofline.v1.GetCallResponse.calls:type_name -> proofline.v1.LoggedCall
-	3,   // 124: proofline.v1.LoggedCall.state:type_name -> proofline.v1.CallState
-	19,  // 125: proofline.v1.Ingest.OpenLane:input_type -> proofline.v1.OpenLaneRequest
-	22,  // 126: proofline.v1.Ingest.Append:input_type -> proofline.v1.AppendRequest
-	25,  // 127: proofline.v1.Ingest.Propose:input_type -> proofline.v1.ProposeRequest
-	32,  // 128: proofline.v1.Ingest.AwaitApprovals:input_type -> proofline.v1.AwaitApprovalsRequest
-	22,  // 129: proofline.v1.Ingest.AppendStream:input_type -> proofline.v1.AppendRequest
-	61,  // 130: proofline.v1.Ingest.GetCollectorHead:input_type -> proofline.v1.GetCollectorHeadRequest
-	66,  // 131: proofline.v1.Ingest.GetSessionBinding:input_type -> proofline.v1.GetSessionBindingRequest
-	68,  // 132: proofline.v1.Ingest.ListErasures:input_type -> proofline.v1.ListErasuresRequest
-	63,  // 133: proofline.v1.Ingest.FindEvents:input_type -> proofline.v1.FindEventsRequest
-	27,  // 134: proofline.v1.Ingest.CheckToken:input_type -> proofline.v1.CheckTokenRequest
-	152, // 135: proofline.v1.Ingest.GetCall:input_type -> proofline.v1.GetCallRequest
-	71,  // 136: proofline.v1.Audit.GetCheckpoint:input_type -> proofline.v1.GetCheckpointRequest
-	74,  // 137: proofline.v1.Audit.WatchCheckpoints:input_type -> proofline.v1.WatchCheckpointsRequest
-	75,  // 138: proofline.v1.Audit.GetEntry:input_type -> proofline.v1.GetEntryRequest
-	77,  // 139: proofline.v1.Audit.ReadEntries:input_type -> proofline.v1.ReadEntriesRequest
-	79,  // 140: proofline.v1.Audit.ListSessions:input_type -> proofline.v1.ListSessionsRequest
-	82,  // 141: proofline.v1.Audit.ListSession:input_type -> proofline.v1.ListSessionRequest
-	84,  // 142: proofline.v1.Audit.GetInclusionProof:input_type -> proofline.v1.GetInclusionProofRequest
-	86,  // 143: proofline.v1.Audit.ProveOwnEntry:input_type -> proofline.v1.ProveOwnEntryRequest
-	88,  // 144: proofline.v1.Audit.GetReceipt:input_type -> proofline.v1.GetReceiptRequest
-	90,  // 145: proofline.v1.Audit.GetConsistencyProof:input_type -> proofline.v1.GetConsistencyProofRequest
-	92,  // 146: proofline.v1.Audit.GetSessionProof:input_type -> proofline.v1.GetSessionProofRequest
-	34,  // 147: proofline.v1.Audit.GetFacts:input_type -> proofline.v1.GetFactsRequest
-	95,  // 148: proofline.v1.Audit.GetRegistrations:input_type -> proofline.v1.GetRegistrationsRequest
-	94,  // 149: proofline.v1.Audit.TraceLineage:input_type -> proofline.v1.TraceLineageRequest
-	199, // 150: proofline.v1.Audit.ReadTenantRecord:input_type -> proofline.v1.ReadTenantRecordRequest
-	200, // 151: proofline.v1.Audit.ListAttestations:input_type -> proofline.v1.ListAttestationsRequest
-	4,   // 152: proofline.v1.Logs.ListLogs:input_type -> proofline.v1.ListLogsRequest
-	7,   // 153: proofline.v1.Logs.PrepareSuccessor:input_type -> proofline.v1.PrepareSuccessorRequest
-	10,  // 154: proofline.v1.Logs.AdmitReader:input_type -> proofline.v1.AdmitReaderRequest
-	12,  // 155: proofline.v1.Logs.ProveRows:input_type -> proofline.v1.ProveRowsRequest
-	14,  // 156: proofline.v1.Logs.BeginBackup:input_type -> proofline.v1.BeginBackupRequest
-	16,  // 157: proofline.v1.Logs.ReadSignatures:input_type -> proofline.v1.ReadSignaturesRequest
-	97,  // 158: proofline.v1.Control.SubmitCommand:input_type -> proofline.v1.SubmitCommandRequest
-	99,  // 159: proofline.v1.Control.ListAgents:input_type -> proofline.v1.ListAgentsRequest
-	102, // 160: proofline.v1.Control.ListCollectors:input_type -> proofline.v1.ListCollectorsRequest
-	110, // 161: proofline.v1.Control.ClusterStatus:input_type -> proofline.v1.ClusterStatusRequest
-	36,  // 162: proofline.v1.Control.GetRules:input_type -> proofline.v1.GetRulesRequest
-	39,  // 163: proofline.v1.Control.ListApprovals:input_type -> proofline.v1.ListApprovalsRequest
-	43,  // 164: proofline.v1.Control.ListUnresolved:input_type -> proofline.v1.ListUnresolvedRequest
-	55,  // 165: proofline.v1.Control.ListServers:input_type -> proofline.v1.ListServersRequest
-	58,  // 166: proofline.v1.Control.ListTools:input_type -> proofline.v1.ListToolsRequest
-	53,  // 167: proofline.v1.Control.ListPurposes:input_type -> proofline.v1.ListPurposesRequest
-	46,  // 168: proofline.v1.Control.ListIncidents:input_type -> proofline.v1.ListIncidentsRequest
-	50,  // 169: proofline.v1.Control.ListHolds:input_type -> proofline.v1.ListHoldsRequest
-	131, // 170: proofline.v1.Control.ListContainments:input_type -> proofline.v1.ListContainmentsRequest
-	134, // 171: proofline.v1.Control.GetContainmentStatus:input_type -> proofline.v1.GetContainmentStatusRequest
-	138, // 172: proofline.v1.Control.WatchContainment:input_type -> proofline.v1.WatchContainmentRequest
-	140, // 173: proofline.v1.Control.ListOutlets:input_type -> proofline.v1.ListOutletsRequest
-	144, // 174: proofline.v1.Control.ListDeliveries:input_type -> proofline.v1.ListDeliveriesRequest
-	148, // 175: proofline.v1.Control.AfterContainment:input_type -> proofline.v1.AfterContainmentRequest
-	105, // 176: proofline.v1.Control.ListOperators:input_type -> proofline.v1.ListOperatorsRequest
-	108, // 177: proofline.v1.Control.ListGrants:input_type -> proofline.v1.ListGrantsRequest
-	123, // 178: proofline.v1.Control.ChangeMembership:input_type -> proofline.v1.ChangeMembershipRequest
-	126, // 179: proofline.v1.Control.PutCertificates:input_type -> proofline.v1.PutCertificatesRequest
-	128, // 180: proofline.v1.Control.GetCertificates:input_type -> proofline.v1.GetCertificatesRequest
-	29,  // 181: proofline.v1.Control.ListTokenKeys:input_type -> proofline.v1.ListTokenKeysRequest
-	20,  // 182: proofline.v1.Ingest.OpenLane:output_type -> proofline.v1.OpenLaneResponse
-	23,  // 183: proofline.v1.Ingest.Append:output_type -> proofline.v1.AppendResponse
-	26,  // 184: proofline.v1.Ingest.Propose:output_type -> proofline.v1.ProposeResponse
-	33,  // 185: proofline.v1.Ingest.AwaitApprovals:output_type -> proofline.v1.AwaitApprovalsResponse
-	23,  // 186: proofline.v1.Ingest.AppendStream:output_type -> proofline.v1.AppendResponse
-	62,  // 187: proofline.v1.Ingest.GetCollectorHead:output_type -> proofline.v1.GetCollectorHeadResponse
-	67,  // 188: proofline.v1.Ingest.GetSessionBinding:output_type -> proofline.v1.GetSessionBindingResponse
-	69,  // 189: proofline.v1.Ingest.ListErasures:output_type -> proofline.v1.ListErasuresResponse
-	65,  // 190: proofline.v1.Ingest.FindEvents:output_type -> proofline.v1.FindEventsResponse
-	28,  // 191: proofline.v1.Ingest.CheckToken:output_type -> proofline.v1.CheckTokenResponse
-	153, // 192: proofline.v1.Ingest.GetCall:output_type -> proofline.v1.GetCallResponse
-	72,  // 193: proofline.v1.Audit.GetCheckpoint:output_type -> proofline.v1.GetCheckpointResponse
-	72,  // 194: proofline.v1.Audit.WatchCheckpoints:output_type -> proofline.v1.GetCheckpointResponse
-	76,  // 195: proofline.v1.Audit.GetEntry:output_type -> proofline.v1.GetEntryResponse
-	78,  // 196: proofline.v1.Audit.ReadEntries:output_type -> proofline.v1.ReadEntriesResponse
-	80,  // 197: proofline.v1.Audit.ListSessions:output_type -> proofline.v1.ListSessionsResponse
-	83,  // 198: proofline.v1.Audit.ListSession:output_type -> proofline.v1.ListSessionResponse
-	85,  // 199: proofline.v1.Audit.GetInclusionProof:output_type -> proofline.v1.GetInclusionProofResponse
-	87,  // 200: proofline.v1.Audit.ProveOwnEntry:output_type -> proofline.v1.ProveOwnEntryResponse
-	89,  // 201: proofline.v1.Audit.GetReceipt:output_type -> proofline.v1.GetReceiptResponse
-	91,  // 202: proofline.v1.Audit.GetConsistencyProof:output_type -> proofline.v1.GetConsistencyProofResponse
-	93,  // 203: proofline.v1.Audit.GetSessionProof:output_type -> proofline.v1.GetSessionProofResponse
-	35,  // 204: proofline.v1.Audit.GetFacts:output_type -> proofline.v1.GetFactsResponse
-	96,  // 205: proofline.v1.Audit.GetRegistrations:output_type -> proofline.v1.GetRegistrationsResponse
-	201, // 206: proofline.v1.Audit.TraceLineage:output_type -> proofline.v1.LineagePage
-	202, // 207: proofline.v1.Audit.ReadTenantRecord:output_type -> proofline.v1.TenantRecordPage
-	203, // 208: proofline.v1.Audit.ListAttestations:output_type -> proofline.v1.ListAttestationsResponse
-	5,   // 209: proofline.v1.Logs.ListLogs:output_type -> proofline.v1.ListLogsResponse
-	8,   // 210: proofline.v1.Logs.PrepareSuccessor:output_type -> proofline.v1.PrepareSuccessorResponse
-	11,  // 211: proofline.v1.Logs.AdmitReader:output_type -> proofline.v1.AdmitReaderResponse
-	13,  // 212: proofline.v1.Logs.ProveRows:output_type -> proofline.v1.ProveRowsResponse
-	15,  // 213: proofline.v1.Logs.BeginBackup:output_type -> proofline.v1.BeginBackupResponse
-	17,  // 214: proofline.v1.Logs.ReadSignatures:output_type -> proofline.v1.SignaturesPage
-	98,  // 215: proofline.v1.Control.SubmitCommand:output_type -> proofline.v1.SubmitCommandResponse
-	100, // 216: proofline.v1.Control.ListAgents:output_type -> proofline.v1.ListAgentsResponse
-	103, // 217: proofline.v1.Control.ListCollectors:output_type -> proofline.v1.ListCollectorsResponse
-	111, // 218: proofline.v1.Control.ClusterStatus:output_type -> proofline.v1.ClusterStatusResponse
-	37,  // 219: proofline.v1.Control.GetRules:output_type -> proofline.v1.GetRulesResponse
-	40,  // 220: proofline.v1.Control.ListApprovals:output_type -> proofline.v1.ListApprovalsResponse
-	44,  // 221: proofline.v1.Control.ListUnresolved:output_type -> proofline.v1.ListUnresolvedResponse
-	56,  // 222: proofline.v1.Control.ListServers:output_type -> proofline.v1.ListServersResponse
-	59,  // 223: proofline.v1.Control.ListTools:output_type -> proofline.v1.ListToolsResponse
-	54,  // 224: proofline.v1.Control.ListPurposes:output_type -> proofline.v1.ListPurposesResponse
-	47,  // 225: proofline.v1.Control.ListIncidents:output_type -> proofline.v1.ListIncidentsResponse
-	51,  // 226: proofline.v1.Control.ListHolds:output_type -> proofline.v1.ListHoldsResponse
-	132, // 227: proofline.v1.Control.ListContainments:output_type -> proofline.v1.ListContainmentsResponse
-	135, // 228: proofline.v1.Control.GetContainmentStatus:output_type -> proofline.v1.GetContainmentStatusResponse
-	139, // 229: proofline.v1.Control.WatchContainment:output_type -> proofline.v1.WatchContainmentResponse
-	141, // 230: proofline.v1.Control.ListOutlets:output_type -> proofline.v1.ListOutletsResponse
-	145, // 231: proofline.v1.Control.ListDeliveries:output_type -> proofline.v1.ListDeliveriesResponse
-	149, // 232: proofline.v1.Control.AfterContainment:output_type -> proofline.v1.AfterContainmentResponse
-	106, // 233: proofline.v1.Control.ListOperators:output_type -> proofline.v1.ListOperatorsResponse
-	109, // 234: proofline.v1.Control.ListGrants:output_type -> proofline.v1.ListGrantsResponse
-	125, // 235: proofline.v1.Control.ChangeMembership:output_type -> proofline.v1.ChangeMembershipResponse
-	127, // 236: proofline.v1.Control.PutCertificates:output_type -> proofline.v1.PutCertificatesResponse
-	129, // 237: proofline.v1.Control.GetCertificates:output_type -> proofline.v1.GetCertificatesResponse
-	30,  // 238: proofline.v1.Control.ListTokenKeys:output_type -> proofline.v1.ListTokenKeysResponse
-	182, // [182:239] is the sub-list for method output_type
-	125, // [125:182] is the sub-list for method input_type
-	125, // [125:125] is the sub-list for extension type_name
-	125, // [125:125] is the sub-list for extension extendee
-	0,   // [0:125] is the sub-list for field type_name
+	191, // 80: proofline.v1.OperatorSummary.operator:type_name -> proofline.v1.OperatorKey
+	192, // 81: proofline.v1.OperatorSummary.passkeys:type_name -> proofline.v1.RegisterPasskey
+	160, // 82: proofline.v1.ListGrantsResponse.grants:type_name -> proofline.v1.RoleGrant
+	116, // 83: proofline.v1.ClusterStatusResponse.nodes:type_name -> proofline.v1.NodeStatus
+	113, // 84: proofline.v1.ClusterStatusResponse.redundancy:type_name -> proofline.v1.Redundancy
+	112, // 85: proofline.v1.ClusterStatusResponse.clients:type_name -> proofline.v1.ClientStatus
+	193, // 86: proofline.v1.ClientStatus.roles:type_name -> proofline.v1.Role
+	114, // 87: proofline.v1.Redundancy.ended_logs:type_name -> proofline.v1.EndedLogCopies
+	2,   // 88: proofline.v1.NodeStatus.role:type_name -> proofline.v1.NodeRole
+	122, // 89: proofline.v1.NodeStatus.payloads:type_name -> proofline.v1.PayloadProgress
+	121, // 90: proofline.v1.NodeStatus.unreached:type_name -> proofline.v1.Unreached
+	120, // 91: proofline.v1.NodeStatus.ending:type_name -> proofline.v1.EndingCertificate
+	119, // 92: proofline.v1.NodeStatus.diverged:type_name -> proofline.v1.Divergence
+	118, // 93: proofline.v1.NodeStatus.problems:type_name -> proofline.v1.HealthProblem
+	117, // 94: proofline.v1.NodeStatus.backups:type_name -> proofline.v1.BackupRecord
+	1,   // 95: proofline.v1.HealthProblem.effect:type_name -> proofline.v1.HealthEffect
+	123, // 96: proofline.v1.PayloadProgress.reached:type_name -> proofline.v1.PayloadReached
+	125, // 97: proofline.v1.ChangeMembershipRequest.add:type_name -> proofline.v1.Member
+	131, // 98: proofline.v1.GetCertificatesResponse.certificates:type_name -> proofline.v1.Certificate
+	134, // 99: proofline.v1.ListContainmentsResponse.containments:type_name -> proofline.v1.ContainmentSummary
+	194, // 100: proofline.v1.ContainmentSummary.action:type_name -> proofline.v1.ContainmentAction
+	180, // 101: proofline.v1.ContainmentSummary.targets:type_name -> proofline.v1.Target
+	195, // 102: proofline.v1.ContainmentSummary.in_use:type_name -> proofline.v1.IdentityInUse
+	42,  // 103: proofline.v1.ContainmentSummary.order:type_name -> proofline.v1.OperatorDecision
+	42,  // 104: proofline.v1.ContainmentSummary.release:type_name -> proofline.v1.OperatorDecision
+	180, // 105: proofline.v1.GetContainmentStatusRequest.subjects:type_name -> proofline.v1.Target
+	137, // 106: proofline.v1.GetContainmentStatusResponse.statuses:type_name -> proofline.v1.ContainmentStatus
+	138, // 107: proofline.v1.ContainmentStatus.containments:type_name -> proofline.v1.CoveringContainment
+	194, // 108: proofline.v1.CoveringContainment.action:type_name -> proofline.v1.ContainmentAction
+	196, // 109: proofline.v1.WatchContainmentResponse.containment:type_name -> proofline.v1.Containment
+	143, // 110: proofline.v1.ListOutletsResponse.outlets:type_name -> proofline.v1.OutletStatus
+	197, // 111: proofline.v1.OutletStatus.outlet:type_name -> proofline.v1.Outlet
+	198, // 112: proofline.v1.OutletStatus.state:type_name -> proofline.v1.OutletState
+	199, // 113: proofline.v1.OutletStatus.last:type_name -> proofline.v1.OutletDelivery
+	144, // 114: proofline.v1.OutletStatus.nodes:type_name -> proofline.v1.OutletReadiness
+	147, // 115: proofline.v1.ListDeliveriesResponse.deliveries:type_name -> proofline.v1.RecordedDelivery
+	148, // 116: proofline.v1.ListDeliveriesResponse.pending:type_name -> proofline.v1.PendingDelivery
+	199, // 117: proofline.v1.RecordedDelivery.delivery:type_name -> proofline.v1.OutletDelivery
+	200, // 118: proofline.v1.PendingDelivery.signal:type_name -> proofline.v1.Signal
+	134, // 119: proofline.v1.AfterContainmentResponse.containment:type_name -> proofline.v1.ContainmentSummary
+	151, // 120: proofline.v1.AfterContainmentResponse.entries:type_name -> proofline.v1.AfterEntry
+	152, // 121: proofline.v1.AfterEntry.carried_out:type_name -> proofline.v1.DeniedAction
+	152, // 122: proofline.v1.AfterEntry.ended:type_name -> proofline.v1.DeniedAction
+	184, // 123: proofline.v1.GetCallRequest.vantage:type_name -> proofline.v1.Vantage
+	174, // 124: proofline.v1.GetCallRequest.intent:type_name -> proofline.v1.ActionIntent
+	155, // 125: proofline.v1.GetCallResponse.calls:type_name -> proofline.v1.LoggedCall
+	3,   // 126: proofline.v1.LoggedCall.state:type_name -> proofline.v1.CallState
+	19,  // 127: proofline.v1.Ingest.OpenLane:input_type -> proofline.v1.OpenLaneRequest
+	22,  // 128: proofline.v1.Ingest.Append:input_type -> proofline.v1.AppendRequest
+	25,  // 129: proofline.v1.Ingest.Propose:input_type -> proofline.v1.ProposeRequest
+	32,  // 130: proofline.v1.Ingest.AwaitApprovals:input_type -> proofline.v1.AwaitApprovalsRequest
+	22,  // 131: proofline.v1.Ingest.AppendStream:input_type -> proofline.v1.AppendRequest
+	61,  // 132: proofline.v1.Ingest.GetCollectorHead:input_type -> proofline.v1.GetCollectorHeadRequest
+	66,  // 133: proofline.v1.Ingest.GetSessionBinding:input_type -> proofline.v1.GetSessionBindingRequest
+	68,  // 134: proofline.v1.Ingest.ListErasures:input_type -> proofline.v1.ListErasuresRequest
+	63,  // 135: proofline.v1.Ingest.FindEvents:input_type -> proofline.v1.FindEventsRequest
+	27,  // 136: proofline.v1.Ingest.CheckToken:input_type -> proofline.v1.CheckTokenRequest
+	153, // 137: proofline.v1.Ingest.GetCall:input_type -> proofline.v1.GetCallRequest
+	71,  // 138: proofline.v1.Audit.GetCheckpoint:input_type -> proofline.v1.GetCheckpointRequest
+	74,  // 139: proofline.v1.Audit.WatchCheckpoints:input_type -> proofline.v1.WatchCheckpointsRequest
+	75,  // 140: proofline.v1.Audit.GetEntry:input_type -> proofline.v1.GetEntryRequest
+	77,  // 141: proofline.v1.Audit.ReadEntries:input_type -> proofline.v1.ReadEntriesRequest
+	79,  // 142: proofline.v1.Audit.ListSessions:input_type -> proofline.v1.ListSessionsRequest
+	82,  // 143: proofline.v1.Audit.ListSession:input_type -> proofline.v1.ListSessionRequest
+	84,  // 144: proofline.v1.Audit.GetInclusionProof:input_type -> proofline.v1.GetInclusionProofRequest
+	86,  // 145: proofline.v1.Audit.ProveOwnEntry:input_type -> proofline.v1.ProveOwnEntryRequest
+	88,  // 146: proofline.v1.Audit.GetReceipt:input_type -> proofline.v1.GetReceiptRequest
+	90,  // 147: proofline.v1.Audit.GetConsistencyProof:input_type -> proofline.v1.GetConsistencyProofRequest
+	92,  // 148: proofline.v1.Audit.GetSessionProof:input_type -> proofline.v1.GetSessionProofRequest
+	34,  // 149: proofline.v1.Audit.GetFacts:input_type -> proofline.v1.GetFactsRequest
+	95,  // 150: proofline.v1.Audit.GetRegistrations:input_type -> proofline.v1.GetRegistrationsRequest
+	94,  // 151: proofline.v1.Audit.TraceLineage:input_type -> proofline.v1.TraceLineageRequest
+	201, // 152: proofline.v1.Audit.ReadTenantRecord:input_type -> proofline.v1.ReadTenantRecordRequest
+	202, // 153: proofline.v1.Audit.ListAttestations:input_type -> proofline.v1.ListAttestationsRequest
+	4,   // 154: proofline.v1.Logs.ListLogs:input_type -> proofline.v1.ListLogsRequest
+	7,   // 155: proofline.v1.Logs.PrepareSuccessor:input_type -> proofline.v1.PrepareSuccessorRequest
+	10,  // 156: proofline.v1.Logs.AdmitReader:input_type -> proofline.v1.AdmitReaderRequest
+	12,  // 157: proofline.v1.Logs.ProveRows:input_type -> proofline.v1.ProveRowsRequest
+	14,  // 158: proofline.v1.Logs.BeginBackup:input_type -> proofline.v1.BeginBackupRequest
+	16,  // 159: proofline.v1.Logs.ReadSignatures:input_type -> proofline.v1.ReadSignaturesRequest
+	97,  // 160: proofline.v1.Control.SubmitCommand:input_type -> proofline.v1.SubmitCommandRequest
+	99,  // 161: proofline.v1.Control.ListAgents:input_type -> proofline.v1.ListAgentsRequest
+	102, // 162: proofline.v1.Control.ListCollectors:input_type -> proofline.v1.ListCollectorsRequest
+	110, // 163: proofline.v1.Control.ClusterStatus:input_type -> proofline.v1.ClusterStatusRequest
+	36,  // 164: proofline.v1.Control.GetRules:input_type -> proofline.v1.GetRulesRequest
+	39,  // 165: proofline.v1.Control.ListApprovals:input_type -> proofline.v1.ListApprovalsRequest
+	43,  // 166: proofline.v1.Control.ListUnresolved:input_type -> proofline.v1.ListUnresolvedRequest
+	55,  // 167: proofline.v1.Control.ListServers:input_type -> proofline.v1.ListServersRequest
+	58,  // 168: proofline.v1.Control.ListTools:input_type -> proofline.v1.ListToolsRequest
+	53,  // 169: proofline.v1.Control.ListPurposes:input_type -> proofline.v1.ListPurposesRequest
+	46,  // 170: proofline.v1.Control.ListIncidents:input_type -> proofline.v1.ListIncidentsRequest
+	50,  // 171: proofline.v1.Control.ListHolds:input_type -> proofline.v1.ListHoldsRequest
+	132, // 172: proofline.v1.Control.ListContainments:input_type -> proofline.v1.ListContainmentsRequest
+	135, // 173: proofline.v1.Control.GetContainmentStatus:input_type -> proofline.v1.GetContainmentStatusRequest
+	139, // 174: proofline.v1.Control.WatchContainment:input_type -> proofline.v1.WatchContainmentRequest
+	141, // 175: proofline.v1.Control.ListOutlets:input_type -> proofline.v1.ListOutletsRequest
+	145, // 176: proofline.v1.Control.ListDeliveries:input_type -> proofline.v1.ListDeliveriesRequest
+	149, // 177: proofline.v1.Control.AfterContainment:input_type -> proofline.v1.AfterContainmentRequest
+	105, // 178: proofline.v1.Control.ListOperators:input_type -> proofline.v1.ListOperatorsRequest
+	108, // 179: proofline.v1.Control.ListGrants:input_type -> proofline.v1.ListGrantsRequest
+	124, // 180: proofline.v1.Control.ChangeMembership:input_type -> proofline.v1.ChangeMembershipRequest
+	127, // 181: proofline.v1.Control.PutCertificates:input_type -> proofline.v1.PutCertificatesRequest
+	129, // 182: proofline.v1.Control.GetCertificates:input_type -> proofline.v1.GetCertificatesRequest
+	29,  // 183: proofline.v1.Control.ListTokenKeys:input_type -> proofline.v1.ListTokenKeysRequest
+	20,  // 184: proofline.v1.Ingest.OpenLane:output_type -> proofline.v1.OpenLaneResponse
+	23,  // 185: proofline.v1.Ingest.Append:output_type -> proofline.v1.AppendResponse
+	26,  // 186: proofline.v1.Ingest.Propose:output_type -> proofline.v1.ProposeResponse
+	33,  // 187: proofline.v1.Ingest.AwaitApprovals:output_type -> proofline.v1.AwaitApprovalsResponse
+	23,  // 188: proofline.v1.Ingest.AppendStream:output_type -> proofline.v1.AppendResponse
+	62,  // 189: proofline.v1.Ingest.GetCollectorHead:output_type -> proofline.v1.GetCollectorHeadResponse
+	67,  // 190: proofline.v1.Ingest.GetSessionBinding:output_type -> proofline.v1.GetSessionBindingResponse
+	69,  // 191: proofline.v1.Ingest.ListErasures:output_type -> proofline.v1.ListErasuresResponse
+	65,  // 192: proofline.v1.Ingest.FindEvents:output_type -> proofline.v1.FindEventsResponse
+	28,  // 193: proofline.v1.Ingest.CheckToken:output_type -> proofline.v1.CheckTokenResponse
+	154, // 194: proofline.v1.Ingest.GetCall:output_type -> proofline.v1.GetCallResponse
+	72,  // 195: proofline.v1.Audit.GetCheckpoint:output_type -> proofline.v1.GetCheckpointResponse
+	72,  // 196: proofline.v1.Audit.WatchCheckpoints:output_type -> proofline.v1.GetCheckpointResponse
+	76,  // 197: proofline.v1.Audit.GetEntry:output_type -> proofline.v1.GetEntryResponse
+	78,  // 198: proofline.v1.Audit.ReadEntries:output_type -> proofline.v1.ReadEntriesResponse
+	80,  // 199: proofline.v1.Audit.ListSessions:output_type -> proofline.v1.ListSessionsResponse
+	83,  // 200: proofline.v1.Audit.ListSession:output_type -> proofline.v1.ListSessionResponse
+	85,  // 201: proofline.v1.Audit.GetInclusionProof:output_type -> proofline.v1.GetInclusionProofResponse
+	87,  // 202: proofline.v1.Audit.ProveOwnEntry:output_type -> proofline.v1.ProveOwnEntryResponse
+	89,  // 203: proofline.v1.Audit.GetReceipt:output_type -> proofline.v1.GetReceiptResponse
+	91,  // 204: proofline.v1.Audit.GetConsistencyProof:output_type -> proofline.v1.GetConsistencyProofResponse
+	93,  // 205: proofline.v1.Audit.GetSessionProof:output_type -> proofline.v1.GetSessionProofResponse
+	35,  // 206: proofline.v1.Audit.GetFacts:output_type -> proofline.v1.GetFactsResponse
+	96,  // 207: proofline.v1.Audit.GetRegistrations:output_type -> proofline.v1.GetRegistrationsResponse
+	203, // 208: proofline.v1.Audit.TraceLineage:output_type -> proofline.v1.LineagePage
+	204, // 209: proofline.v1.Audit.ReadTenantRecord:output_type -> proofline.v1.TenantRecordPage
+	205, // 210: proofline.v1.Audit.ListAttestations:output_type -> proofline.v1.ListAttestationsResponse
+	5,   // 211: proofline.v1.Logs.ListLogs:output_type -> proofline.v1.ListLogsResponse
+	8,   // 212: proofline.v1.Logs.PrepareSuccessor:output_type -> proofline.v1.PrepareSuccessorResponse
+	11,  // 213: proofline.v1.Logs.AdmitReader:output_type -> proofline.v1.AdmitReaderResponse
+	13,  // 214: proofline.v1.Logs.ProveRows:output_type -> proofline.v1.ProveRowsResponse
+	15,  // 215: proofline.v1.Logs.BeginBackup:output_type -> proofline.v1.BeginBackupResponse
+	17,  // 216: proofline.v1.Logs.ReadSignatures:output_type -> proofline.v1.SignaturesPage
+	98,  // 217: proofline.v1.Control.SubmitCommand:output_type -> proofline.v1.SubmitCommandResponse
+	100, // 218: proofline.v1.Control.ListAgents:output_type -> proofline.v1.ListAgentsResponse
+	103, // 219: proofline.v1.Control.ListCollectors:output_type -> proofline.v1.ListCollectorsResponse
+	111, // 220: proofline.v1.Control.ClusterStatus:output_type -> proofline.v1.ClusterStatusResponse
+	37,  // 221: proofline.v1.Control.GetRules:output_type -> proofline.v1.GetRulesResponse
+	40,  // 222: proofline.v1.Control.ListApprovals:output_type -> proofline.v1.ListApprovalsResponse
+	44,  // 223: proofline.v1.Control.ListUnresolved:output_type -> proofline.v1.ListUnresolvedResponse
+	56,  // 224: proofline.v1.Control.ListServers:output_type -> proofline.v1.ListServersResponse
+	59,  // 225: proofline.v1.Control.ListTools:output_type -> proofline.v1.ListToolsResponse
+	54,  // 226: proofline.v1.Control.ListPurposes:output_type -> proofline.v1.ListPurposesResponse
+	47,  // 227: proofline.v1.Control.ListIncidents:output_type -> proofline.v1.ListIncidentsResponse
+	51,  // 228: proofline.v1.Control.ListHolds:output_type -> proofline.v1.ListHoldsResponse
+	133, // 229: proofline.v1.Control.ListContainments:output_type -> proofline.v1.ListContainmentsResponse
+	136, // 230: proofline.v1.Control.GetContainmentStatus:output_type -> proofline.v1.GetContainmentStatusResponse
+	140, // 231: proofline.v1.Control.WatchContainment:output_type -> proofline.v1.WatchContainmentResponse
+	142, // 232: proofline.v1.Control.ListOutlets:output_type -> proofline.v1.ListOutletsResponse
+	146, // 233: proofline.v1.Control.ListDeliveries:output_type -> proofline.v1.ListDeliveriesResponse
+	150, // 234: proofline.v1.Control.AfterContainment:output_type -> proofline.v1.AfterContainmentResponse
+	106, // 235: proofline.v1.Control.ListOperators:output_type -> proofline.v1.ListOperatorsResponse
+	109, // 236: proofline.v1.Control.ListGrants:output_type -> proofline.v1.ListGrantsResponse
+	126, // 237: proofline.v1.Control.ChangeMembership:output_type -> proofline.v1.ChangeMembershipResponse
+	128, // 238: proofline.v1.Control.PutCertificates:output_type -> proofline.v1.PutCertificatesResponse
+	130, // 239: proofline.v1.Control.GetCertificates:output_type -> proofline.v1.GetCertificatesResponse
+	30,  // 240: proofline.v1.Control.ListTokenKeys:output_type -> proofline.v1.ListTokenKeysResponse
+	184, // [184:241] is the sub-list for method output_type
+	127, // [127:184] is the sub-list for method input_type
+	127, // [127:127] is the sub-list for extension type_name
+	127, // [127:127] is the sub-list for extension extendee
+	0,   // [0:127] is the sub-list for field type_name
 }
 
 func init() { file_proofline_v1_api_proto_init() }
@@ -11461,7 +11631,7 @@ func file_proofline_v1_api_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proofline_v1_api_proto_rawDesc), len(file_proofline_v1_api_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   151,
+			NumMessages:   152,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -1618,7 +1618,8 @@ type ControlClient interface {
 	ChangeMembership(ctx context.Context, in *ChangeMembershipRequest, opts ...grpc.CallOption) (*ChangeMembershipResponse, error)
 	// Uploads renewed certificates for their key holders to fetch. They are not replicated: upload them to every node.
 	PutCertificates(ctx context.Context, in *PutCertificatesRequest, opts ...grpc.CallOption) (*PutCertificatesResponse, error)
-	// Returns the latest certificate that this node has for each public key.
+	// Returns the latest certificate that this node has for each public key, if its holder has a role. A caller whose certificate expired
+	// within the last 400 days may call this alone, and gets only its own.
 	GetCertificates(ctx context.Context, in *GetCertificatesRequest, opts ...grpc.CallOption) (*GetCertificatesResponse, error)
 	// Lists the keys that may sign a tenant's access tokens. Not in release 0.3.0.
 	ListTokenKeys(ctx context.Context, in *ListTokenKeysRequest, opts ...grpc.CallOption) (*ListTokenKeysResponse, error)
@@ -1924,7 +1925,8 @@ type ControlServer interface {
 	ChangeMembership(context.Context, *ChangeMembershipRequest) (*ChangeMembershipResponse, error)
 	// Uploads renewed certificates for their key holders to fetch. They are not replicated: upload them to every node.
 	PutCertificates(context.Context, *PutCertificatesRequest) (*PutCertificatesResponse, error)
-	// Returns the latest certificate that this node has for each public key.
+	// Returns the latest certificate that this node has for each public key, if its holder has a role. A caller whose certificate expired
+	// within the last 400 days may call this alone, and gets only its own.
 	GetCertificates(context.Context, *GetCertificatesRequest) (*GetCertificatesResponse, error)
 	// Lists the keys that may sign a tenant's access tokens. Not in release 0.3.0.
 	ListTokenKeys(context.Context, *ListTokenKeysRequest) (*ListTokenKeysResponse, error)

@@ -15,6 +15,7 @@ from proofline.collector import Pending, ProofUndecided, ProofWrong, Session
 from proofline.collector._checkpoint import Checkpoint
 from proofline.collector._logs import follow_end
 from proofline.collector._policy import Policy
+from proofline.collector._proofs import _decode_known
 from proofline.v1 import api_pb2, entry_pb2
 from proofline.v1 import event_pb2 as pb
 
@@ -79,6 +80,86 @@ def test_proof_of_another_entry_is_wrong(ledger, collector):
     ledger.hooks["ProveOwnEntry"] = lambda *_: prove(ledger.cores, 0)
     with pytest.raises(ProofWrong, match="not of entry 1"):
         collector.append(NOTE)
+
+
+# Field 99 with the value 1, and an empty message as field 98.
+INVENTED_FIELD = b"\x98\x06\x01"
+INVENTED_KIND = b"\x92\x06\x00"
+
+
+def edit_entries(ledger, edit):
+    def hook(request, handle):
+        edit(ledger.cores[request.index])
+        return handle(request)
+
+    ledger.hooks["ProveOwnEntry"] = hook
+
+
+def add_invented_fields(core):
+    for message in (core, core.decision, core.event.at):
+        message.MergeFromString(INVENTED_FIELD)
+
+
+def test_entry_with_unknown_fields_is_verified(ledger, collector):
+    edit_entries(ledger, add_invented_fields)
+    edit_receipts(ledger, lambda it: it.events[0].MergeFromString(INVENTED_FIELD))
+
+    decision = collector.propose(INTENT)
+    assert decision.allowed
+    assert decision.receipt.proof
+
+
+def test_unknown_fields_excuse_no_false_verdict(ledger, collector):
+    ledger.verdict = pb.VERDICT_DENY
+    edit_entries(ledger, add_invented_fields)
+    edit_receipts(ledger, lambda it: setattr(it.events[0], "verdict", pb.VERDICT_ALLOW))
+
+    with pytest.raises(ProofWrong, match="verdict"):
+        collector.propose(INTENT)
+
+
+def test_unknown_fields_excuse_no_entry_outside_the_log(ledger, collector):
+    def forge(request, handle):
+        response = handle(request)
+        response.entry.entry += INVENTED_FIELD
+        return response
+
+    ledger.hooks["ProveOwnEntry"] = forge
+    with pytest.raises(ProofWrong, match="not under its checkpoint"):
+        collector.append(NOTE)
+
+
+def test_unknown_fields_excuse_no_second_verdict():
+    two_verdicts = b"\x08\x02\x08\x01"
+    with pytest.raises(ProofUndecided, match="not canonical"):
+        _decode_known(entry_pb2.Decision, two_verdicts + INVENTED_FIELD)
+
+
+def test_entry_of_an_unknown_kind_is_undecided(ledger, collector):
+    def replace_body(core):
+        core.ClearField("event")
+        core.MergeFromString(INVENTED_KIND)
+
+    edit_entries(ledger, replace_body)
+    with pytest.raises(ProofUndecided, match="written by a later release"):
+        collector.propose(INTENT)
+
+
+def test_unknown_verdict_does_not_allow(ledger, collector):
+    ledger.verdict = 99
+    decision = collector.propose(INTENT)
+    assert decision.receipt.proof
+    assert not decision
+
+
+def test_undescribed_proposal_warns_once(collector, caplog):
+    collector.propose(SESSION.event(pb.ActionIntent(amount_minor=5)))
+    assert caplog.messages == []
+
+    collector.propose(INTENT, '{"command": "rm -rf /"}')
+    collector.propose(INTENT)
+    [warning] = caplog.messages
+    assert "Tool maps do not apply" in warning
 
 
 def test_unverifiable_permission_is_cancelled(ledger, collector):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import math
 import os
 from collections.abc import Iterable, Iterator, Sequence
@@ -37,6 +38,8 @@ from ._uploads import Uploader
 _LANES_MAX = 64
 _DEDUPLICATION_VERSION = 4
 
+_log = logging.getLogger("proofline.collector")
+
 
 @dataclass(frozen=True)
 class Decision:
@@ -62,6 +65,8 @@ class Decision:
 
 class Collector:
     """Appends events to one lane of a ledger. It has NO PRIVACY FILTER.
+
+    Tool maps do not apply: rules see only what each intent states.
 
     Threads may share it, and take turns. Each process needs a lane of its own. The
     first call connects, and delivers what an earlier process left in the journal.
@@ -92,6 +97,7 @@ class Collector:
         self._timeout_s = timeout_s
         self._verifies = verify
         self._can_deduplicate = False
+        self._has_warned_of_maps = False
 
         self._profile = read_profile(Path(profile).absolute())
         collector_id = self._profile.collector_id
@@ -160,6 +166,7 @@ class Collector:
         unknown = ActionOutcome(status=event_pb2.OUTCOME_STATUS_UNKNOWN)
         _events.outcome_draft(draft.event, unknown, {}, self._signer)
 
+        self._warn_if_undescribed(draft.event.action_intent)
         decision = self._propose(draft)
         if decision.needs_approval and wait_s > 0:
             return self.wait_for_approval(decision, wait_s)
@@ -293,6 +300,25 @@ class Collector:
             raise _pending("the events are", error) from error
 
         return self._complete(drafts, receipts, deadline)
+
+    def _warn_if_undescribed(self, intent: event_pb2.ActionIntent) -> None:
+        is_described = (
+            intent.resources
+            or intent.amount_minor
+            or intent.requested_records
+            or intent.egress
+            or intent.tool.tier
+            or intent.HasField("outline")
+        )
+        if not is_described and not self._has_warned_of_maps:
+            self._has_warned_of_maps = True
+            _log.warning(
+                "the intent for the tool %r has no resources, amount, risk tier or "
+                "outline, so the shipped rules cannot judge what it does. Tool maps do "
+                "not apply to this collector, and rules do not read arguments: fill in "
+                "those fields, or ask through the relay",
+                intent.tool.name,
+            )
 
     def _propose(self, draft: Draft) -> Decision:
         deadline = Deadline(self._timeout_s)

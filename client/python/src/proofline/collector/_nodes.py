@@ -6,20 +6,32 @@ that responds. Every request that a collector makes is idempotent.
 
 from __future__ import annotations
 
+import logging
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Any, Callable, TypeVar
 
 import grpc
 from google.protobuf.message import DecodeError, Message
 from google.rpc import error_details_pb2, status_pb2
 
-from ._errors import Refused, Unavailable
-from ._profile import Endpoint, Profile, read_profile
+from proofline.v1.api_pb2 import GetCertificatesRequest, GetCertificatesResponse
+
+from . import _renewal
+from ._errors import ConfigError, Refused, Unavailable
+from ._profile import Endpoint, Profile, Tls, read_profile
 
 M = TypeVar("M", bound=Message)
+
+_log = logging.getLogger("proofline.collector")
+
+# The nodes show it to operators, with the newest apply version that this release knows.
+_USER_AGENT = "proofline-python/0.6.0-dev (apply 6)"
+# How often the certificate is checked, and how often once a node calls it expired.
+_RENEWAL_INTERVAL_S = 300.0
+_EXPIRED_INTERVAL_S = 1.0
 
 # The first attempts are short, so that a frozen node does not use up the deadline.
 # Each timeout doubles them, so that a slow link gets the time that it needs.
@@ -41,6 +53,7 @@ _RETRYABLE_CODES = {
 # These concern one node, which may lag or have a bad disk.
 _RETRYABLE_REASONS = {"STORE_FAULT", "PAYLOAD_STORE_FAULT", "BEYOND_CHECKPOINT"}
 _CHANNEL_OPTIONS = [
+    ("grpc.primary_user_agent", _USER_AGENT),
     ("grpc.enable_http_proxy", 0),
     # A new channel must not inherit the backoff of a broken one.
     ("grpc.use_local_subchannel_pool", 1),
@@ -89,6 +102,9 @@ class Nodes:
         self._preferred = 0
         self._channels: dict[Endpoint, grpc.Channel] = {}
         self._mutex = threading.Lock()
+        self._checked_at = 0.0
+        self._check_interval_s = _RENEWAL_INTERVAL_S
+        self._renewal_problem = ""
 
     def __len__(self) -> int:
         return len(self._profile.endpoints)
@@ -106,6 +122,7 @@ class Nodes:
         expected_s = long_poll_s + request.ByteSize() / _BYTES_PER_S
         attempts = Attempts(self, method, deadline)
         while True:
+            self._keep_certificate(min(attempts.timeout_s, deadline.remaining_s() / 2))
             timeout_s = min(expected_s + attempts.timeout_s, deadline.remaining_s())
             endpoint, channel = self._connect()
 
@@ -121,6 +138,7 @@ class Nodes:
 
     def stream(self, method: str, request: Message, response: type[M]) -> Iterator[M]:
         """Yields a few seconds of an endless stream. Raises if the node fails."""
+        self._keep_certificate(_ATTEMPT_FIRST_S)
         endpoint, channel = self._connect()
         with _retry_if_closed():
             rpc = channel.unary_stream(*_signature(method, request, response))
@@ -147,13 +165,68 @@ class Nodes:
 
     def reload(self) -> None:
         """Picks up edited endpoints and renewed certificates."""
-        self._profile = read_profile(self._profile.path)
+        profile = read_profile(self._profile.path)
+        with self._mutex:
+            self._profile = profile
+            for outdated in self._channels.keys() - profile.endpoints:
+                self._channels.pop(outdated).close()
 
     def close(self) -> None:
         with self._mutex:
             self.is_closed = True
             for channel in self._channels.values():
                 channel.close()
+
+    def _keep_certificate(self, timeout_s: float) -> None:
+        """Picks up a certificate that somebody replaced, or fetches a due renewal."""
+        with self._mutex:
+            # Certificates follow the wall clock, which also counts a suspension.
+            now = time.time()
+            if self.is_closed or abs(now - self._checked_at) < self._check_interval_s:
+                return
+            self._checked_at, self._check_interval_s = now, _RENEWAL_INTERVAL_S
+
+        try:
+            self.reload()
+            tls = next((it.tls for it in self._profile.endpoints if it.tls), None)
+            if tls and self._renew(tls, timeout_s):
+                self.reload()
+        except (ConfigError, Refused, *_renewal.RENEWAL_ERRORS) as error:
+            if str(error) != self._renewal_problem:
+                _log.warning("the certificate was not renewed: %s", error)
+            self._renewal_problem = str(error)
+
+    def _renew(self, tls: Tls, timeout_s: float) -> bool:
+        """Asks all nodes at once. One that has nothing to offer is no problem yet."""
+        key = _renewal.due_key(tls)
+        if key is None:
+            return False
+
+        request = GetCertificatesRequest(public_keys=[key])
+        method = _signature("Control/GetCertificates", request, GetCertificatesResponse)
+        problem: Exception | None = None
+        with ExitStack() as channels:
+            calls = [
+                channels.enter_context(_open_channel(endpoint))
+                .unary_unary(*method)
+                .future(request, timeout_s)
+                for endpoint in self._profile.endpoints
+            ]
+            for call in calls:
+                try:
+                    offered = call.result().certificates
+                    if any(_renewal.install(tls, it.pem) for it in offered):
+                        return True
+                except grpc.RpcError as error:
+                    refusal = _read_refusal("a node", error)
+                    if refusal.reason == "CERTIFICATE_EXPIRED":
+                        problem = problem or refusal
+                except _renewal.RENEWAL_ERRORS as error:
+                    problem = error
+
+        if problem:
+            raise problem
+        return False
 
     def _connect(self) -> tuple[Endpoint, grpc.Channel]:
         with self._mutex:
@@ -176,12 +249,7 @@ class Nodes:
     def _refusal(
         self, endpoint: Endpoint, channel: grpc.Channel, error: grpc.RpcError
     ) -> Refused:
-        trailers: Any = error.trailing_metadata() or ()
-        refusal = parse_refusal(
-            error.code().name,
-            f"{endpoint.address}: {error.details()}",
-            dict(trailers).get("grpc-status-details-bin", b""),
-        )
+        refusal = _read_refusal(endpoint.address, error)
 
         with self._mutex:
             # gRPC can take long to revive a broken channel, so the next one is new.
@@ -190,6 +258,9 @@ class Nodes:
                 and self._channels.get(endpoint) is channel
             ):
                 self._channels.pop(endpoint).close()
+
+            if refusal.reason == "CERTIFICATE_EXPIRED":
+                self._check_interval_s = _EXPIRED_INTERVAL_S
 
             # Threads that fail at the same node move on once, not once each.
             if isinstance(refusal, Retryable) and endpoint == self._current():
@@ -257,6 +328,15 @@ def parse_refusal(code: str, message: str, details: bytes) -> Refused:
     refusal = Retryable(message, reason, info.metadata)
     refusal.delay_s = max(0, retry.retry_delay.ToMilliseconds()) / 1_000
     return refusal
+
+
+def _read_refusal(node: str, error: grpc.RpcError) -> Refused:
+    trailers: Any = error.trailing_metadata() or ()
+    return parse_refusal(
+        error.code().name,
+        f"{node}: {error.details()}",
+        dict(trailers).get("grpc-status-details-bin", b""),
+    )
 
 
 @contextmanager

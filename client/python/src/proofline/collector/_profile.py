@@ -42,6 +42,7 @@ class Tls:
     roots: bytes
     certificate: bytes
     key: bytes = field(repr=False)
+    certificate_path: Path
 
 
 @dataclass(frozen=True)
@@ -108,7 +109,8 @@ def _parse_profile(path: Path, table: dict[str, Any]) -> Profile:
     tls = None
     if "tls" in table:
         names = ("tls.roots", "tls.certificate", "tls.key")
-        tls = Tls(*(read_file(path.parent / _text(table, name)) for name in names))
+        roots, certificate, key = (path.parent / _text(table, name) for name in names)
+        tls = Tls(read_file(roots), read_file(certificate), read_file(key), certificate)
 
     urls = table.get("endpoints")
     if not isinstance(urls, list) or not urls:

@@ -27,9 +27,14 @@ def check_proof(proven: ProvenEntry, note: bytes, policy: Policy, ledger: str) -
     if not _is_included(proven, position, checkpoint):
         raise ProofWrong(f"entry {proven.index} is not under its checkpoint")
 
-    entry = _decode_canonical(Entry, proven.entry)
-    core = _decode_canonical(EntryCore, entry.core)
-    _decode_canonical(Event, core.event.event)
+    entry = _decode_known(Entry, proven.entry)
+    core = _decode_known(EntryCore, entry.core)
+    _decode_known(Event, core.event.event)
+    if core.WhichOneof("body") is None:
+        raise ProofUndecided(
+            f"entry {proven.index} was written by a later release: upgrade this package"
+        )
+
     root_bytes = HASH_BYTES if core.HasField("session") else 0
     if core.index != proven.index or len(entry.session_root) != root_bytes:
         raise ProofWrong(f"entry {proven.index} has a wrong index or session root")
@@ -67,16 +72,18 @@ def _is_included(proven: ProvenEntry, position: int, checkpoint: Checkpoint) -> 
     return last == 0 and root == checkpoint.root
 
 
-def _decode_canonical(kind: type[M], encoded: bytes) -> M:
+def _decode_known(kind: type[M], encoded: bytes) -> M:
+    """Drops the fields that a later release has added. The proof covers them."""
     try:
         message = kind.FromString(encoded)
     except DecodeError as error:
         raise ProofUndecided(f"cannot decode the proven {kind.__name__}") from error
 
+    # Unknown fields move to the end, so only sizes can be compared. A repeated field,
+    # or any other second encoding that could change a value, is longer.
+    whole_bytes = message.ByteSize()
     message.DiscardUnknownFields()
-    if message.SerializeToString() != encoded:
-        raise ProofUndecided(
-            f"the proven {kind.__name__} is not canonical, or is from a later release: "
-            "upgrade this package"
-        )
+    known = message.SerializeToString()
+    if known != encoded and not len(known) < whole_bytes == len(encoded):
+        raise ProofUndecided(f"the proven {kind.__name__} is not canonical")
     return message

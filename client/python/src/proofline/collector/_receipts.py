@@ -59,7 +59,9 @@ def check_entry(receipt: Receipt, core: EntryCore) -> None:
 
     if entry != sent:
         raise ProofWrong(f"entry {receipt.index} does not hold the event that was sent")
-    if result != receipt.response:
+    told = EventReceipt.FromString(receipt.response.SerializeToString())
+    told.DiscardUnknownFields()
+    if result != told:
         raise ProofWrong(f"the receipt's verdict is not that of entry {receipt.index}")
 
 

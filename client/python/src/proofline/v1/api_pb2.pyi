@@ -1217,7 +1217,7 @@ class ClusterStatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class ClusterStatusResponse(_message.Message):
-    __slots__ = ("origin", "leader_id", "term", "failure_tolerance", "nodes", "apply_version", "tenants_without_retention", "redundancy")
+    __slots__ = ("origin", "leader_id", "term", "failure_tolerance", "nodes", "apply_version", "tenants_without_retention", "redundancy", "clients")
     ORIGIN_FIELD_NUMBER: _ClassVar[int]
     LEADER_ID_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -1226,6 +1226,7 @@ class ClusterStatusResponse(_message.Message):
     APPLY_VERSION_FIELD_NUMBER: _ClassVar[int]
     TENANTS_WITHOUT_RETENTION_FIELD_NUMBER: _ClassVar[int]
     REDUNDANCY_FIELD_NUMBER: _ClassVar[int]
+    CLIENTS_FIELD_NUMBER: _ClassVar[int]
     origin: str
     leader_id: int
     term: int
@@ -1234,7 +1235,38 @@ class ClusterStatusResponse(_message.Message):
     apply_version: int
     tenants_without_retention: _containers.RepeatedScalarFieldContainer[str]
     redundancy: Redundancy
-    def __init__(self, origin: _Optional[str] = ..., leader_id: _Optional[int] = ..., term: _Optional[int] = ..., failure_tolerance: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., apply_version: _Optional[int] = ..., tenants_without_retention: _Optional[_Iterable[str]] = ..., redundancy: _Optional[_Union[Redundancy, _Mapping]] = ...) -> None: ...
+    clients: _containers.RepeatedCompositeFieldContainer[ClientStatus]
+    def __init__(self, origin: _Optional[str] = ..., leader_id: _Optional[int] = ..., term: _Optional[int] = ..., failure_tolerance: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., apply_version: _Optional[int] = ..., tenants_without_retention: _Optional[_Iterable[str]] = ..., redundancy: _Optional[_Union[Redundancy, _Mapping]] = ..., clients: _Optional[_Iterable[_Union[ClientStatus, _Mapping]]] = ...) -> None: ...
+
+class ClientStatus(_message.Message):
+    __slots__ = ("spiffe_id", "roles", "last_call_unix_ns", "release", "apply_version_known", "reads_rules", "public_key_sha256", "not_before_unix_s", "not_after_unix_s", "renewal_not_after_unix_s", "renewal_fetched_unix_ns", "shut_out_unix_s", "at_risk")
+    SPIFFE_ID_FIELD_NUMBER: _ClassVar[int]
+    ROLES_FIELD_NUMBER: _ClassVar[int]
+    LAST_CALL_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_FIELD_NUMBER: _ClassVar[int]
+    APPLY_VERSION_KNOWN_FIELD_NUMBER: _ClassVar[int]
+    READS_RULES_FIELD_NUMBER: _ClassVar[int]
+    PUBLIC_KEY_SHA256_FIELD_NUMBER: _ClassVar[int]
+    NOT_BEFORE_UNIX_S_FIELD_NUMBER: _ClassVar[int]
+    NOT_AFTER_UNIX_S_FIELD_NUMBER: _ClassVar[int]
+    RENEWAL_NOT_AFTER_UNIX_S_FIELD_NUMBER: _ClassVar[int]
+    RENEWAL_FETCHED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    SHUT_OUT_UNIX_S_FIELD_NUMBER: _ClassVar[int]
+    AT_RISK_FIELD_NUMBER: _ClassVar[int]
+    spiffe_id: str
+    roles: _containers.RepeatedScalarFieldContainer[_entry_pb2.Role]
+    last_call_unix_ns: int
+    release: str
+    apply_version_known: int
+    reads_rules: bool
+    public_key_sha256: bytes
+    not_before_unix_s: int
+    not_after_unix_s: int
+    renewal_not_after_unix_s: int
+    renewal_fetched_unix_ns: int
+    shut_out_unix_s: int
+    at_risk: bool
+    def __init__(self, spiffe_id: _Optional[str] = ..., roles: _Optional[_Iterable[_Union[_entry_pb2.Role, str]]] = ..., last_call_unix_ns: _Optional[int] = ..., release: _Optional[str] = ..., apply_version_known: _Optional[int] = ..., reads_rules: bool = ..., public_key_sha256: _Optional[bytes] = ..., not_before_unix_s: _Optional[int] = ..., not_after_unix_s: _Optional[int] = ..., renewal_not_after_unix_s: _Optional[int] = ..., renewal_fetched_unix_ns: _Optional[int] = ..., shut_out_unix_s: _Optional[int] = ..., at_risk: bool = ...) -> None: ...
 
 class Redundancy(_message.Message):
     __slots__ = ("registrars", "responders", "administrators", "ended_logs", "last_backup_unix_ns", "loss_reports")

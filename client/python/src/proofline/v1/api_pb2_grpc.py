@@ -1861,7 +1861,8 @@ class ControlServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def GetCertificates(self, request, context):
-        """Returns the latest certificate that this node has for each public key.
+        """Returns the latest certificate that this node has for each public key, if its holder has a role. A caller whose certificate expired
+        within the last 400 days may call this alone, and gets only its own.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
