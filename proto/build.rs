@@ -79,6 +79,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             + &fields::listing(&messages)?
             + &versions::stripping(&descriptors.file, &messages)?,
     )?;
+    std::fs::write(out.join("schema.rs"), schema(&messages))?;
     std::fs::write(
         out.join("canonical.rs"),
         canonical::refills(&messages, "Event")?
@@ -125,6 +126,28 @@ fn message<'a>(
         .copied()
         .find(|it| it.name() == name)
         .ok_or_else(|| format!("there is no message {name}"))
+}
+
+/// Writes the table that `src/later.rs` reads: each message with the numbers of its fields, and the
+/// position of the message that each of those holds.
+fn schema(messages: &[&DescriptorProto]) -> String {
+    let mut messages = messages.to_vec();
+    messages.sort_by_key(|message| message.name());
+
+    let rows = messages.iter().map(|message| {
+        let fields = message.field.iter().map(|field| {
+            let held = match (message.name(), field.name()) {
+                ("Entry", "core") => "EntryCore",
+                ("RecordedEvent", "event") => "Event",
+                ("SignedCommand", "command") => "Command",
+                _ => canonical::type_name(field),
+            };
+            let position = messages.iter().position(|other| other.name() == held);
+            (field.number(), position)
+        });
+        format!("({:?}, &{:?}),\n", message.name(), Vec::from_iter(fields))
+    });
+    format!("&[{}]", rows.collect::<String>())
 }
 
 /// Writes the one match over all commands, so that no crate needs a list of them only to dispatch.

@@ -1,6 +1,7 @@
 //! The state that all parts of a node share. It depends on none of its users: `rpc` implements the
 //! client and peer services on it.
 
+mod clients;
 mod forward_limiter;
 mod log_servers;
 mod query_limiter;
@@ -18,7 +19,10 @@ use proofline_ledger::TreeSize;
 use proofline_proto::v1;
 use tokio::sync::watch;
 
-pub(crate) use self::query_limiter::{QueryLimitError, QueryPermit};
+pub(crate) use self::{
+    clients::client_call,
+    query_limiter::{QueryLimitError, QueryPermit},
+};
 pub use self::{
     forward_limiter::ForwardLimiter, log_servers::LogServers, query_limiter::QueryLimiter,
     readers::RecentReaderCache, waiters::ApplyWaiters,
@@ -43,8 +47,8 @@ use crate::{
         replica::{Progress, Raft, RecentFacts, StateHistory},
     },
     storage::{
-        backup_records::BackupRecords, directories::DirectoryIds, last_backup::LastBackup,
-        state::StateStore,
+        backup_records::BackupRecords, client_table::ClientTable, directories::DirectoryIds,
+        last_backup::LastBackup, state::StateStore,
     },
 };
 use crate::{checkpoint::witnesses::Witnesses, storage::log_keys::LogKeys};
@@ -122,6 +126,10 @@ pub struct NodeContext {
     pub payloads: Payloads,
     /// Renewed certificates, and the expiry of this node's own.
     pub certificates: Certificates,
+    /// The last call of each client.
+    pub client_table: ClientTable,
+    /// The clients that are shut out, or soon will be, as of the last review.
+    pub clients_at_risk: watch::Sender<Vec<v1::ClientStatus>>,
     /// Peers' checkpoints that are too new to compare yet.
     pub pending_checkpoints: PendingCheckpoints,
     /// The servers of ended logs.

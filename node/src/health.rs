@@ -48,10 +48,11 @@ pub(crate) enum ProblemKind {
     PayloadsDamaged,
     PayloadStoreFull,
     RetentionPaused,
+    ClientsAtRisk,
 }
 
 impl ProblemKind {
-    pub(crate) const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::ClockSkew,
         Self::CertificateInvalid,
         Self::NotAMember,
@@ -68,6 +69,7 @@ impl ProblemKind {
         Self::PayloadsDamaged,
         Self::PayloadStoreFull,
         Self::RetentionPaused,
+        Self::ClientsAtRisk,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -93,6 +95,7 @@ impl ProblemKind {
             Self::PayloadsDamaged => ("payloads_damaged", Degraded),
             Self::PayloadStoreFull => ("payload_store_full", Degraded),
             Self::RetentionPaused => ("retention_paused", Warning),
+            Self::ClientsAtRisk => ("clients_at_risk", Warning),
         }
     }
 }
@@ -123,6 +126,7 @@ pub(crate) struct Vitals {
     pub(crate) damaged_payloads: u64,
     pub(crate) has_payload_room: bool,
     pub(crate) retention_pause: Option<RetentionPause>,
+    pub(crate) clients_at_risk: usize,
 }
 
 /// Returns a node's problems, causes before their consequences.
@@ -283,6 +287,13 @@ fn describe(kind: ProblemKind, vitals: &Vitals) -> Option<String> {
             !vitals.has_payload_room,
             "the disk has no room for payloads beyond its reserve",
         ),
+        ProblemKind::ClientsAtRisk => (vitals.clients_at_risk > 0).then(|| {
+            format!(
+                "clients that are shut out by their certificates, or soon will be: {}. `proofline \
+                 cluster status` names them",
+                vitals.clients_at_risk
+            )
+        }),
         ProblemKind::RetentionPaused => {
             vitals
                 .retention_pause
@@ -324,6 +335,7 @@ mod tests {
             damaged_payloads: 0,
             has_payload_room: true,
             retention_pause: None,
+            clients_at_risk: 0,
         }
     }
 

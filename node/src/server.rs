@@ -63,8 +63,8 @@ use crate::{
     },
     schedule::Schedule,
     storage::{
-        backup_records::BackupRecords, data_dir::DataDir, last_backup::LastBackup,
-        log_keys::LogKeys,
+        backup_records::BackupRecords, client_table::ClientTable, data_dir::DataDir,
+        last_backup::LastBackup, log_keys::LogKeys,
     },
     succession::superseded,
 };
@@ -315,6 +315,8 @@ impl Node {
             readers: RecentReaderCache::default(),
             payloads,
             certificates: Certificates::new(&config.data_dir, secure.own.clone()),
+            client_table: ClientTable::open(&config.data_dir),
+            clients_at_risk: watch::Sender::default(),
             pending_checkpoints: PendingCheckpoints::default(),
             log_servers: LogServers::default(),
             recent_facts: applies.facts.clone(),

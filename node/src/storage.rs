@@ -4,6 +4,7 @@
 pub(crate) mod archive;
 pub(crate) mod backup;
 pub mod backup_records;
+pub mod client_table;
 pub mod data_dir;
 pub mod directories;
 pub mod history;

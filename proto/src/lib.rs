@@ -23,6 +23,8 @@ pub mod feature;
 pub mod fields;
 #[doc(hidden)]
 pub mod host;
+#[doc(hidden)]
+pub mod later;
 pub mod logs;
 #[doc(hidden)]
 pub mod nested;
@@ -42,6 +44,8 @@ pub mod text_file;
 mod token;
 #[doc(hidden)]
 pub mod units;
+#[doc(hidden)]
+pub mod user_agent;
 
 /// Generated code, exempt from lints.
 #[allow(clippy::all, clippy::pedantic, clippy::restriction, unreachable_pub)]

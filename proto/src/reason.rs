@@ -420,6 +420,11 @@ reasons! {
     ///
     /// Code: PERMISSION_DENIED. Retry: later: once the role is granted.
     LacksRole = "LACKS_ROLE",
+    /// The caller's certificate has expired, so it can only fetch its renewal. See
+    /// docs/operating/rotate-keys.md#when-certificates-have-expired.
+    ///
+    /// Code: UNAVAILABLE. Retry: yes, on a new connection with the renewed certificate.
+    CertificateExpired = "CERTIFICATE_EXPIRED",
     /// The caller is not the collector that the request names, or that wrote the entry.
     ///
     /// Code: PERMISSION_DENIED. Retry: no.

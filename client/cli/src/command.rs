@@ -17,6 +17,7 @@ mod incident;
 mod legacy;
 mod lineage;
 mod log;
+mod older_clients;
 mod overview;
 mod payload;
 mod profile_policy;

@@ -116,6 +116,10 @@ impl From<Exit> for ExitCode {
 
 /// Names an error for scripts: the reason that the ledger gave, else the name of the exit code.
 pub(crate) fn code(error: &anyhow::Error) -> &'static str {
+    if views::error::is_later_release(error) {
+        return "LATER_RELEASE";
+    }
+
     let refusal = match error.downcast_ref() {
         Some(MembershipError::Refused {
             fault: Fault::Refused(refusal),
@@ -135,6 +139,14 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
         return Some(hint.as_str());
     }
 
+    if let Some(CommandError::Call(call)) = error.downcast_ref()
+        && call.refusal().is_none()
+    {
+        return Some(
+            "the command reached no node, so it has no effect and is safe to repeat. `proofline \
+             cluster status` shows which nodes answer",
+        );
+    }
     if let Some(call) = call_error(error) {
         return call.refusal().map_or(
             Some(

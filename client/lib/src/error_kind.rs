@@ -1,7 +1,9 @@
 //! Classifies the errors of all operations, so that a program can choose its exit code and a user
 //! knows what to do.
 
-use proofline_verifier::{Outcome, Refusal as _};
+use std::{error::Error, io, iter};
+
+use proofline_verifier::{CanonicalError, EntryError, Outcome, Refusal as _};
 use tonic::Code;
 
 use crate::{
@@ -45,6 +47,23 @@ impl ErrorKind {
             Outcome::NotChecked | Outcome::Passed => Self::Undecided,
         }
     }
+}
+
+/// Returns whether an error comes from something that a later release wrote.
+#[doc(hidden)]
+#[must_use]
+pub fn is_later_release(error: &(dyn Error + 'static)) -> bool {
+    iter::successors(Some(error), |cause| (*cause).source()).any(|cause| {
+        // An I/O error does not give what it wraps as its source.
+        let wrapped = cause.downcast_ref().and_then(io::Error::get_ref);
+        wrapped.is_some_and(|inner| is_later_release(inner))
+            || cause
+                .downcast_ref()
+                .is_some_and(EntryError::is_later_release)
+            || cause
+                .downcast_ref()
+                .is_some_and(CanonicalError::is_later_release)
+    })
 }
 
 /// An error of an operation on a ledger.
@@ -353,6 +372,7 @@ impl OperationError for TileArchiveError {
             Self::Call(call) => call.kind(),
             Self::Differs { .. } | Self::OtherRoot { .. } => ErrorKind::ProvenWrong,
             Self::Missing { .. } => ErrorKind::Undecided,
+            Self::File { source, .. } if is_later_release(source) => ErrorKind::Undecided,
             Self::File { .. }
             | Self::InUse { .. }
             | Self::OtherLog { .. }

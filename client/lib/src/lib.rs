@@ -57,7 +57,7 @@ pub use proofline_proto::{
     text_file::{read_text, read_text_from},
 };
 
-pub use error_kind::{ErrorKind, OperationError};
+pub use error_kind::{ErrorKind, OperationError, is_later_release};
 #[doc(inline)]
 pub use proofline_proto::durable::{IfExists, write_file};
 pub use renamed::*;

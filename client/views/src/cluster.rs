@@ -1,5 +1,6 @@
 //! The health of the cluster, as one node reports it.
 
+pub mod clients;
 mod divergence;
 pub mod logs;
 pub mod redundancy;
@@ -39,8 +40,8 @@ pub struct ClusterStatus {
     pub status: Proto<v1::ClusterStatusResponse>,
     /// Certificates that expire soon, the earliest first.
     pub ending: Vec<CertificateExpiry>,
-    /// A pause of retention, rules that only observe, and where one more lost key or disk would be
-    /// too many. They change neither `state` nor the exit code.
+    /// Clients that will be shut out, a pause of retention, rules that only observe, and where one
+    /// more lost key or disk would be too many. They change neither `state` nor the exit code.
     pub warnings: Vec<String>,
     /// Present if entries were lost, and every action is denied until the recovery is confirmed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -77,7 +78,12 @@ pub async fn status(connection: &Connection) -> Result<WithBasis<ClusterStatus>>
         Vec::new()
     };
     let ending = CertificateExpiry::of(&status.nodes, now_ns() / SECOND_NS);
-    let mut warnings = list_problems(&status.nodes, is_warning);
+    let mut warnings = clients::warnings(&status.clients, now_ns() / SECOND_NS);
+    // A node of an earlier release answers without the clients, while the others count them.
+    let is_named = |kind: &str| kind == clients::AT_RISK && !status.clients.is_empty();
+    warnings.extend(list_problems(&status.nodes, |problem| {
+        is_warning(problem) && !is_named(&problem.kind)
+    }));
     if !connection.is_development() {
         warnings.extend(status.redundancy.iter().flat_map(redundancy::warnings));
     }

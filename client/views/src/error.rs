@@ -14,6 +14,9 @@ use proofline_verifier::{
 
 /// Returns the kind of an error, through any context that was added to it.
 pub fn kind(error: &anyhow::Error) -> ErrorKind {
+    if is_later_release(error) {
+        return ErrorKind::Undecided;
+    }
     if let Some(error) = operation_error(error) {
         return error.kind();
     }
@@ -32,6 +35,11 @@ pub fn kind(error: &anyhow::Error) -> ErrorKind {
         None if error.is::<Divergence>() => ErrorKind::ProvenWrong,
         None => ErrorKind::Failed,
     }
+}
+
+/// Returns whether an error comes from something that a later release wrote.
+pub fn is_later_release(error: &anyhow::Error) -> bool {
+    error.chain().any(proofline_client::is_later_release)
 }
 
 /// Finds the call that failed, through the errors that carry one.

@@ -52,7 +52,7 @@ pub(crate) use self::{
     live_cluster::LiveClusterClient,
     log_router::LogRouter,
     open_log::OpenLog,
-    status::{log_not_here, request_timed_out},
+    status::{certificate_expired, log_not_here, request_timed_out},
 };
 pub use crate::context::{ForwardLimiter, NodeContext, QueryLimiter, RecentReaderCache};
 use crate::{

@@ -1,5 +1,6 @@
 //! The three listeners: between nodes, for clients, and for tiles and metrics over HTTP.
 
+mod client_calls;
 mod deadline;
 mod idle;
 mod open_http;
@@ -74,11 +75,16 @@ pub fn serve_clients(
     let refuse_stale = middleware::from_fn(move |request, next| {
         stale_log::refuse(state.view().log(), request, next)
     });
+    let table = api.client_table.clone();
+    let record = middleware::from_fn(move |request, next| {
+        client_calls::record(table.clone(), request, next)
+    });
     let routes = api
         .public()
         .add_service(health_service)
         .into_axum_router()
-        .layer(refuse_stale);
+        .layer(refuse_stale)
+        .layer(record);
     let serving = serve_public(socket, security, routes.into(), connections, shutdown)?;
 
     Ok(async move {
@@ -125,7 +131,8 @@ pub(crate) fn serve_public(
         .add_service(reflection().build_v1alpha()?)
         .prepare()
         .into_axum_router()
-        .layer(limits);
+        .layer(limits)
+        .layer(middleware::from_fn(client_calls::refuse_expired));
 
     let server = Server::builder()
         .max_concurrent_streams(STREAMS_PER_CONNECTION)

@@ -13,7 +13,7 @@ use proofline_ledger::{Divergence, Replay};
 use proofline_proto::{logs, text_file::read_text, v1};
 use serde::Deserialize;
 use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
     api::{
@@ -110,6 +110,12 @@ pub async fn run(
     let cluster = LiveClusterClient::new(transport, members, config.with_extension("members"))
         .map_err(|error| config_error(&error))?;
     let cluster = Arc::new(cluster);
+
+    // It runs from the start: with an expired certificate, the nodes answer nothing else.
+    let renewing = Arc::clone(&cluster);
+    let _renewal = AbortOnDropHandle::new(tokio::spawn(async move {
+        renewing.keep_certificate().await;
+    }));
 
     let directory = state_in(&base.join(file.directory), file.log)?;
     let Some(ends) = shutdown.run_until_cancelled(ends(&cluster, file.log)).await else {

@@ -34,9 +34,15 @@ impl NodeContext {
         let submits = |grant: &&v1::RoleGrant| {
             grant.tenant_id == "*" && matches!(grant.role(), Role::Operator | Role::Responder)
         };
+        let at_risk = self.clients_at_risk.borrow().clone();
+        let is_shut_out = |grant: &&v1::RoleGrant| {
+            let now_s = unix_ns() / 1_000_000_000;
+            let mut own = at_risk.iter().filter(|it| it.spiffe_id == grant.spiffe_id);
+            own.any(|client| client.shut_out_unix_s < now_s)
+        };
         let administrators: BTreeSet<_> = grants
             .iter()
-            .filter(submits)
+            .filter(|grant| submits(grant) && !is_shut_out(grant))
             .map(|grant| &grant.spiffe_id)
             .collect();
 

@@ -131,6 +131,7 @@ impl NodeContext {
             committed_ahead_ns: i128::from(progress.last_committed.0) - i128::from(time::unix_ns()),
             damaged_payloads: self.payloads.damaged(),
             has_payload_room: vault.available_bytes().is_ok_and(|bytes| bytes > 0),
+            clients_at_risk: self.clients_at_risk.borrow().len(),
             retention_pause: vault.retention_clock().pause(),
         }
     }

@@ -2,8 +2,8 @@
 //! fetches its own.
 //!
 //! A certificate is public and useful only to its key holder, so this is not ledger state. Each
-//! node stores uploads as files, accepts only those that chain to its own roots, and serves any
-//! caller with a certificate. Certificates for the node's own keys replace its certificate files;
+//! node stores uploads as files, accepts only those that chain to its own roots, and serves them
+//! while their holder has a role. Certificates for the node's own keys replace its certificate files;
 //! connections reload them automatically.
 //!
 //! This module signs nothing and never sees a private key.
@@ -42,7 +42,7 @@ const DIRECTORY: &str = "certificates";
 const PRIVATE_KEY: &[u8] = b"PRIVATE KEY-----";
 const CHECK_INTERVAL: Duration = Duration::from_mins(1);
 /// Certificates that expire within this time are reported.
-const EXPIRY_WARNING_WINDOW: Duration = Duration::from_hours(14 * 24);
+pub(crate) const EXPIRY_WARNING_WINDOW: Duration = Duration::from_hours(14 * 24);
 /// The maximum number of expiring certificates reported.
 const EXPIRY_WARNINGS_MAX: usize = 64;
 
@@ -143,6 +143,14 @@ impl Certificates {
             .flat_map(|key| TrustRoot::BOTH.map(|side| (side, *key)));
         let found = all.filter_map(|(side, key)| store.read(side, key));
         Ok(found.map(Certificate::from).collect())
+    }
+
+    /// Returns the expiry of the newest client certificate for a key. Blocks on disk I/O.
+    pub(crate) fn client_expiry(&self, key: [u8; KEY_HASH_BYTES]) -> Option<u64> {
+        let mut guard = self.store();
+        self.opened(&mut guard)
+            .ok()?
+            .expiry(TrustRoot::Clients, key)
     }
 
     /// Returns the certificates that expired or expire soon, the earliest first.
@@ -286,10 +294,42 @@ fn renew(
     let later = store
         .expiry(side, present.key)
         .is_some_and(|end| end > present.not_after);
-    let Some(newer) = later.then(|| store.read(side, present.key)).flatten() else {
-        return Ok(());
-    };
+    let newer = later.then(|| store.read(side, present.key)).flatten();
+    newer.map_or(Ok(()), |newer| {
+        install(credentials, &present, &newer, shown_by)
+    })
+}
 
+/// Renews the certificate of an ended log's server, which has no store, with one that `fetch` gets
+/// for its key. Blocks on disk I/O.
+pub(crate) async fn renew_from<F>(
+    credentials: &Credentials,
+    fetch: impl FnOnce([u8; KEY_HASH_BYTES]) -> F,
+) -> Result<(), String>
+where
+    F: Future<Output = Vec<Certificate>>,
+{
+    let present = LeafCertificate::of(&credentials.chain()).map_err(|error| error.to_string())?;
+    let fetched = fetch(present.key).await;
+
+    let newest = fetched
+        .iter()
+        .filter_map(|certificate| CertificateChain::parse(&certificate.pem).ok())
+        .filter(|chain| chain.leaf.key == present.key && chain.leaf.not_after > present.not_after)
+        .max_by_key(|chain| chain.leaf.not_after);
+    let shown_by = [CertificateUsage::Server, CertificateUsage::Client];
+    newest.map_or(Ok(()), |newer| {
+        install(credentials, &present, &newer, &shown_by)
+    })
+}
+
+/// Writes a later certificate for the same key, if it can serve in place of the present one.
+fn install(
+    credentials: &Credentials,
+    present: &LeafCertificate,
+    newer: &CertificateChain,
+    shown_by: &[CertificateUsage],
+) -> Result<(), String> {
     if let Some(missing) = present.names.difference(&newer.leaf.names).next() {
         return Err(format!(
             "it lacks the name {missing}, which the current one has"

@@ -193,9 +193,22 @@ impl Peers {
     pub async fn status(&self, node: u64) -> Result<GetStatusResponse, Status> {
         Ok(self
             .client(node)?
-            .get_status(GetStatusRequest { outlets: false })
+            .get_status(GetStatusRequest::default())
             .await?
             .into_inner())
+    }
+
+    /// Fetches the table of clients of another node. Releases up to 0.5.0 have none.
+    pub(crate) async fn clients(
+        &self,
+        node: u64,
+    ) -> Result<Vec<proofline_proto::v1::ClientStatus>, Status> {
+        let request = GetStatusRequest {
+            outlets: false,
+            clients: true,
+        };
+        let response = self.client(node)?.get_status(request).await?;
+        Ok(response.into_inner().clients)
     }
 
     /// Asks the leader for the size of the log, once a majority has confirmed that it leads. Nodes
@@ -247,7 +260,10 @@ impl Peers {
     pub async fn outlet_problems(&self, node: u64) -> Result<Vec<OutletProblem>, Status> {
         Ok(self
             .client(node)?
-            .get_status(GetStatusRequest { outlets: true })
+            .get_status(GetStatusRequest {
+                outlets: true,
+                clients: false,
+            })
             .await?
             .into_inner()
             .outlets)
@@ -414,7 +430,7 @@ impl Peers {
             .channel(member)
             .map_err(|error| retryable_status(Reason::MemberUnreachable, error.to_string()))?;
         Ok(PeerClient::new(channel)
-            .get_status(GetStatusRequest { outlets: false })
+            .get_status(GetStatusRequest::default())
             .await?
             .into_inner())
     }

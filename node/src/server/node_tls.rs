@@ -62,7 +62,7 @@ impl NodeTls {
                     }),
                     peers: Security::Mutual(peers),
                     tiles: Security::Optional(Arc::clone(&clients)),
-                    clients: Security::Mutual(clients),
+                    clients: Security::Renewing(clients),
                 })
             }
         }

@@ -68,6 +68,7 @@ pub(super) fn start(
         "certificates",
         context.certificates.clone().keep(shutdown.clone()),
     );
+    tasks.spawn_graceful("clients", context.clone().keep_clients(shutdown.clone()));
 
     let vault = Arc::clone(payloads.vault());
     let has_room = move || vault.available_bytes().is_ok_and(|bytes| bytes > 0);

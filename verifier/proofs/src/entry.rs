@@ -1,10 +1,10 @@
 //! Parsing of log entries, which must be canonically encoded.
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, later, v1};
 use thiserror::Error;
-use v1::entry_core::Body;
+use v1::{command::Action, entry_core::Body};
 
-use crate::canonical::{CanonicalError, decode_canonical};
+use crate::canonical::{CanonicalError, Understood, decode_known};
 use crate::check::{Outcome, Refusal};
 use crate::coordinate::{EntryIndex, SessionPosition};
 use crate::hash::{ContentHash, TreeHash};
@@ -42,6 +42,21 @@ pub enum EntryError {
     /// The session root is malformed.
     #[error("the session root: {0}")]
     SessionRoot(#[source] TreeError),
+}
+
+impl EntryError {
+    /// Returns whether the entry has a field, a kind, a verdict or an apply version that this
+    /// release does not know. Only its inclusion in a log shows that a later release wrote it.
+    #[must_use]
+    pub fn is_later_release(&self) -> bool {
+        matches!(self, Self::Canonical(error) if error.is_later_release())
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn later_release() -> Self {
+        CanonicalError::later_release("the entry").into()
+    }
 }
 
 impl Refusal for EntryError {
@@ -93,6 +108,16 @@ impl LogEntry {
     /// # Errors
     /// [`EntryError`].
     pub fn parse(bytes: &[u8]) -> Result<Self, EntryError> {
+        match Self::parse_known(bytes)? {
+            (entry, Understood::Fully) => Ok(entry),
+            (_, Understood::InPart) => Err(EntryError::later_release()),
+        }
+    }
+
+    /// Like [`Self::parse`], but passes over what a later release has added to a known kind of
+    /// entry. It is for readers that check single fields, and conclude nothing from an absence.
+    #[doc(hidden)]
+    pub fn parse_known(bytes: &[u8]) -> Result<(Self, Understood), EntryError> {
         if bytes.len() > ENTRY_BYTES_MAX {
             return Err(EntryError::TooLong { bytes: bytes.len() });
         }
@@ -100,11 +125,14 @@ impl LogEntry {
         // Protobuf decoders skip unknown fields and accept several encodings of one value.
         // Requiring the canonical one at every layer rules out hashed bytes that this parser
         // ignores, or that another parser reads differently.
-        let entry: v1::Entry = decode_canonical("Entry", bytes)?;
-        let core: v1::EntryCore = decode_canonical("EntryCore", &entry.core)?;
-        let body = core.body.ok_or(EntryError::NoBody)?;
+        let (entry, of_entry) = decode_known::<v1::Entry>("Entry", bytes)?;
+        let (core, of_core) = decode_known::<v1::EntryCore>("EntryCore", &entry.core)?;
+        let body = core.body.ok_or_else(|| match of_core {
+            Understood::Fully => EntryError::NoBody,
+            Understood::InPart => EntryError::later_release(),
+        })?;
         let event = match &body {
-            Body::Event(recorded) => Some(decode_canonical("Event", &recorded.event)?),
+            Body::Event(recorded) => Some(decode_known("Event", &recorded.event)?),
             Body::Genesis(_)
             | Body::Command(_)
             | Body::Rejection(_)
@@ -121,7 +149,16 @@ impl LogEntry {
             | Body::InheritedPasskey(_) => None,
         };
 
-        Ok(Self {
+        let (event, of_event) = event.unzip();
+
+        let verdict = core.decision.as_ref().map_or(0, |it| it.verdict);
+        let understood = if v1::Verdict::try_from(verdict).is_err() || is_later_body(&body, bytes) {
+            Understood::InPart
+        } else {
+            of_entry.max(of_core).max(of_event.unwrap_or(of_core))
+        };
+
+        let parsed = Self {
             index: EntryIndex(core.index),
             committed_unix_ns: core.committed_unix_ns,
             session: parse_session(core.session, &entry.session_root)?,
@@ -131,7 +168,8 @@ impl LogEntry {
             decision: core.decision,
             body,
             event,
-        })
+        };
+        Ok((parsed, understood))
     }
 
     /// If the entry is a duplicate report of a call, returns the index of the first report.
@@ -190,16 +228,47 @@ impl LogEntry {
     /// # Errors
     /// [`EntryError`].
     pub fn parse_at(bytes: &[u8], index: EntryIndex) -> Result<Self, EntryError> {
-        let entry = Self::parse(bytes)?;
-        if entry.index == index {
-            Ok(entry)
+        Self::parse(bytes)?.found_at(index)
+    }
+
+    /// Like [`Self::parse_at`], for the readers of [`Self::parse_known`].
+    #[doc(hidden)]
+    pub fn parse_known_at(bytes: &[u8], index: EntryIndex) -> Result<Self, EntryError> {
+        Self::parse_known(bytes)?.0.found_at(index)
+    }
+
+    fn found_at(self, index: EntryIndex) -> Result<Self, EntryError> {
+        if self.index == index {
+            Ok(self)
         } else {
             Err(EntryError::Index {
-                named: entry.index,
+                named: self.index,
                 actual: index,
             })
         }
     }
+}
+
+/// Returns whether a command has something unknown in it, or a later apply version begins, under
+/// which known fields may mean something else.
+fn is_later_body(body: &Body, entry: &[u8]) -> bool {
+    let version = match body {
+        Body::Genesis(genesis) => genesis.apply_version,
+        Body::Command(signed) => match signed.decode_action() {
+            Ok(Action::RaiseApplyVersion(raise)) => raise.to,
+            Ok(_) | Err(_) => 0,
+        },
+        Body::ErasureDeferred(_) => 0,
+        _ => return false,
+    };
+    version > Feature::NEWEST_VERSION || later::has_unknown_field("Entry", entry)
+}
+
+/// Returns an entry's leaf in its session's tree, and the root that it names, whatever its kind.
+pub(crate) fn session_hashes(entry: &[u8]) -> Option<(ContentHash, ContentHash)> {
+    let entry: v1::Entry = prost::Message::decode(entry).ok()?;
+    let root = parse_hash(&entry.session_root).ok()?;
+    Some((ContentHash::leaf(&entry.core), root))
 }
 
 /// Returns the session's part in an earlier log that this encoded entry continues.
@@ -223,5 +292,91 @@ fn parse_session(
             root: parse_hash(root).map_err(EntryError::SessionRoot)?,
         })),
         None | Some(_) => Err(EntryError::SessionRootPresence),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+
+    /// Field 99 with the value 1, and an empty message as field 98.
+    const FIELD: &[u8] = &[0x98, 0x06, 0x01];
+    const KIND: &[u8] = &[0x92, 0x06, 0x00];
+
+    fn entry(body: Option<Body>, verdict: i32, added: &[u8]) -> Vec<u8> {
+        let decision = v1::Decision {
+            verdict,
+            ..Default::default()
+        };
+        let core = v1::EntryCore {
+            decision: Some(decision),
+            body,
+            ..Default::default()
+        };
+        let entry = v1::Entry {
+            core: [&core.encode_to_vec(), added].concat().into(),
+            ..Default::default()
+        };
+        entry.encode_to_vec()
+    }
+
+    fn event(exact: &'static [u8]) -> Body {
+        Body::Event(v1::RecordedEvent {
+            at: None,
+            event: exact.into(),
+        })
+    }
+
+    fn command(exact: &[u8]) -> Body {
+        Body::Command(v1::SignedCommand {
+            command: exact.to_vec(),
+            ..Default::default()
+        })
+    }
+
+    fn raise(to: u32) -> Body {
+        let raise = v1::RaiseApplyVersion {
+            to,
+            reason: String::new(),
+        };
+        let action = Some(Action::RaiseApplyVersion(raise));
+        command(&v1::Command { action }.encode_to_vec())
+    }
+
+    #[test]
+    fn anything_unknown_is_of_a_later_release() {
+        let newest = Feature::NEWEST_VERSION;
+        LogEntry::parse(&entry(Some(event(&[])), 1, &[])).unwrap();
+        LogEntry::parse(&entry(Some(raise(newest)), 0, &[])).unwrap();
+
+        for (what, exact) in [
+            ("field", entry(Some(event(&[])), 1, FIELD)),
+            ("field of the event", entry(Some(event(FIELD)), 1, &[])),
+            ("verdict", entry(Some(event(&[])), 99, &[])),
+            ("command", entry(Some(command(KIND)), 0, &[])),
+            ("version", entry(Some(raise(newest + 1)), 0, &[])),
+        ] {
+            let error = LogEntry::parse(&exact).unwrap_err();
+            assert!(error.is_later_release(), "{what}: {error}");
+            assert_eq!(error.outcome(), Outcome::NotChecked);
+            assert_eq!(LogEntry::parse_known(&exact).unwrap().1, Understood::InPart);
+        }
+
+        let unknown_kind = LogEntry::parse_known(&entry(None, 0, KIND));
+        assert!(unknown_kind.unwrap_err().is_later_release());
+    }
+
+    #[test]
+    fn malformed_entry_is_not_of_a_later_release() {
+        let second_decision = [&[0x22, 0x02, 0x08, 0x02], FIELD].concat();
+        for exact in [
+            entry(None, 0, &[]),
+            entry(Some(event(&[])), 1, &second_decision),
+        ] {
+            let error = LogEntry::parse_known(&exact).unwrap_err();
+            assert!(!error.is_later_release(), "{error}");
+        }
     }
 }

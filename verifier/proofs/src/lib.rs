@@ -59,7 +59,7 @@ mod tree;
 mod trust;
 
 pub use attestation::{Attestation, Attestations, Attester, is_own_node};
-pub use canonical::{CanonicalError, decode_canonical};
+pub use canonical::{CanonicalError, Understood, decode_canonical};
 pub use check::{
     Check, CheckName, Checklist, Completeness, EvidenceKind, Integrity, NotProven, Outcome, Refusal,
 };

@@ -14,7 +14,7 @@ use self::commands::carry_out;
 pub(crate) use self::commands::{CommandObject, command_names};
 pub use self::commands::{command_authority, command_in_words};
 pub use self::succession::SuccessionError;
-use crate::canonical::{CanonicalError, decode_canonical};
+use crate::canonical::{CanonicalError, decode_canonical, decode_known};
 use crate::check::{Outcome, Refusal};
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;
@@ -223,6 +223,22 @@ impl Registry {
         Ok(())
     }
 
+    /// Like [`Self::admit`], but passes over the fields that a later release has added to the
+    /// command. The signatures cover them.
+    #[doc(hidden)]
+    pub fn admit_known(
+        &mut self,
+        entry: &LogEntry,
+        command: &v1::SignedCommand,
+    ) -> Result<(), CommandError> {
+        let decoded = decode_known("Command", &command.command).map(|(known, _)| known);
+        let committed_unix_ns = Some(entry.committed_unix_ns);
+        let action = self.signed_as(entry.index, committed_unix_ns, command, decoded)?;
+        self.note_operator_command(&action, command);
+        carry_out(self, action, entry.index);
+        Ok(())
+    }
+
     /// Registers a collector that a successor log inherited, from the entry that says so.
     pub fn inherit(&mut self, index: EntryIndex, collector: &v1::RegisterCollector) {
         self.collectors.change(
@@ -296,6 +312,17 @@ impl Registry {
         committed_unix_ns: Option<u64>,
         command: &v1::SignedCommand,
     ) -> Result<Action, CommandError> {
+        let decoded = decode_canonical("Command", &command.command);
+        self.signed_as(index, committed_unix_ns, command, decoded)
+    }
+
+    fn signed_as(
+        &self,
+        index: EntryIndex,
+        committed_unix_ns: Option<u64>,
+        command: &v1::SignedCommand,
+        decoded: Result<v1::Command, CanonicalError>,
+    ) -> Result<Action, CommandError> {
         // The signatures cover the origin and the expiry. That rules out a command that was signed
         // for another log, or held back and committed late.
         if command.origin != self.origin {
@@ -308,8 +335,7 @@ impl Registry {
             return Err(CommandError::Expired { index });
         }
 
-        let decoded: v1::Command = decode_canonical("Command", &command.command)
-            .map_err(|source| CommandError::Canonical { index, source })?;
+        let decoded = decoded.map_err(|source| CommandError::Canonical { index, source })?;
         let action = decoded.action.ok_or(CommandError::NoAction { index })?;
         let (role, needed) = command_authority(&action);
 

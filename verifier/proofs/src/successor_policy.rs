@@ -25,7 +25,7 @@ impl Policy {
         last.verify_inclusion(exact, proof.index, &proof.path)
             .ok()?;
 
-        let Body::LogEnded(next) = LogEntry::parse_at(exact, proof.index).ok()?.body else {
+        let Body::LogEnded(next) = LogEntry::parse_known_at(exact, proof.index).ok()?.body else {
             return None;
         };
 

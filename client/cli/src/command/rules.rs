@@ -7,6 +7,7 @@ mod explain;
 mod learn;
 mod observed;
 pub(super) mod pack;
+mod readers;
 mod scenario;
 mod show;
 pub(super) mod simulate;

@@ -22,6 +22,7 @@ const API: Class = (
     "API Activity",
     &["ai_operation", "security_control"],
 );
+const BASE: Class = (0, "Base Event", &[]);
 const FINDING: Class = (2004, "Detection Finding", &["host", "security_control"]);
 const REMEDIATION: Class = (7001, "Remediation Activity", &[]);
 const OTHER: u64 = 99;
@@ -34,6 +35,53 @@ pub struct OcsfEntry<'a> {
     pub leaf: LogHash,
     /// Of the entry's log.
     pub origin: &'a str,
+}
+
+/// A verified entry of a kind that this release does not know.
+pub struct UnknownEntry<'a> {
+    pub core: &'a v1::EntryCore,
+    pub leaf: LogHash,
+    pub origin: &'a str,
+}
+
+impl UnknownEntry<'_> {
+    /// See [`OcsfEntry::stamp`].
+    pub fn stamp(&self) -> Value {
+        let committed = self.core.committed_unix_ns;
+        stamp(
+            (self.origin, self.core.index, 0),
+            self.leaf,
+            committed,
+            committed,
+        )
+    }
+
+    /// Returns its one event.
+    pub fn event(&self) -> Value {
+        let message = json!({ "message": "An entry that a later release wrote" });
+        let mut event = with([class(BASE, (0, "Unknown")), message, self.stamp()]);
+        prune(&mut event);
+        event
+    }
+}
+
+fn stamp(
+    (origin, index, line): (&str, u64, usize),
+    leaf: LogHash,
+    happened_unix_ns: u64,
+    committed_unix_ns: u64,
+) -> Value {
+    let sequence = logs::within(index);
+    json!({
+        "time": happened_unix_ns / MILLISECOND_NS,
+        "metadata": {
+            "uid": format!("{origin}#{sequence}.{line}"),
+            "log_name": origin,
+            "sequence": sequence,
+            "logged_time": committed_unix_ns / MILLISECOND_NS,
+        },
+        "unmapped": { "entry_index": index.to_string(), "leaf": leaf.to_string() },
+    })
 }
 
 impl OcsfEntry<'_> {
@@ -51,18 +99,12 @@ impl OcsfEntry<'_> {
             .map(|event| event.observed_unix_ns)
             .filter(|unix_ns| *unix_ns > 0)
             .unwrap_or(*committed_unix_ns);
-        let sequence = logs::within(index.0);
-
-        json!({
-            "time": happened / MILLISECOND_NS,
-            "metadata": {
-                "uid": format!("{}#{sequence}.{line}", self.origin),
-                "log_name": self.origin,
-                "sequence": sequence,
-                "logged_time": committed_unix_ns / MILLISECOND_NS,
-            },
-            "unmapped": { "entry_index": index.to_string(), "leaf": self.leaf.to_string() },
-        })
+        stamp(
+            (self.origin, index.0, line),
+            self.leaf,
+            happened,
+            *committed_unix_ns,
+        )
     }
 
     /// Returns the events. Their number and order must stay as they are: `log tail --out` resumes

@@ -9,4 +9,4 @@ mod export;
 mod schema;
 
 pub use activity::{OcsfMapping, RecordError};
-pub use export::OcsfEntry;
+pub use export::{OcsfEntry, UnknownEntry};

@@ -39,8 +39,8 @@ pub enum ProofError {
         /// The verification error.
         source: TrustError,
     },
-    /// The response is not a valid entry with that index.
-    #[error("{node} did not send entry {index}: {source}")]
+    /// The response is not an entry with that index which this release can read.
+    #[error("entry {index} from {node} cannot be used: {source}")]
     Entry {
         /// The node's endpoint.
         node: String,
@@ -143,7 +143,7 @@ impl Client {
                 .await
                 .map_err(|error| unread(index, error))?,
         };
-        let proven = self.prove(policy, index, exact).await?;
+        let proven = self.prove_known(policy, index, exact).await?;
         match &proven.entry.body {
             Body::Command(found) if found == command => Ok(proven),
             _ => Err(ProofError::OtherEntry {
@@ -158,6 +158,18 @@ impl Client {
     /// # Errors
     /// [`ProofError`].
     pub async fn prove(
+        &self,
+        policy: &Policy,
+        index: EntryIndex,
+        exact: Vec<u8>,
+    ) -> Result<ProvenEntry, ProofError> {
+        let proven = self.prove_known(policy, index, exact).await?;
+        LogEntry::parse(&proven.exact).map_err(|source| self.unreadable(index, source))?;
+        Ok(proven)
+    }
+
+    /// Like [`Self::prove`], but passes over the fields that a later release has added.
+    pub(crate) async fn prove_known(
         &self,
         policy: &Policy,
         index: EntryIndex,
@@ -187,7 +199,7 @@ impl Client {
     }
 
     /// Proves an entry of this client's own collector, which needs no role. Waits for a checkpoint
-    /// that covers it.
+    /// that covers it. Fields that a later release has added are only in the exact bytes.
     ///
     /// # Errors
     /// [`ProofError`]; [`ProofError::NotAllowed`] for any other entry.
@@ -259,17 +271,22 @@ impl Client {
                 source,
             })?;
 
-        let entry = LogEntry::parse_at(&exact, index).map_err(|source| ProofError::Entry {
-            node: node(),
-            index,
-            source,
-        })?;
+        let entry = LogEntry::parse_known_at(&exact, index)
+            .map_err(|source| self.unreadable(index, source))?;
         Ok(ProvenEntry {
             exact,
             entry,
             checkpoint,
             note,
         })
+    }
+
+    fn unreadable(&self, index: EntryIndex, source: EntryError) -> ProofError {
+        ProofError::Entry {
+            node: self.link().endpoint().to_owned(),
+            index,
+            source,
+        }
     }
 }
 

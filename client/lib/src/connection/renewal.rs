@@ -52,7 +52,7 @@ impl Client {
     ///
     /// Calling this is optional: a client checks automatically after a successful call, at most
     /// once an hour, when its certificate expires within 30 days or is in the last third of its
-    /// lifetime.
+    /// lifetime. Once it has expired, it does so before each connection.
     ///
     /// # Errors
     /// [`RenewalError`]; the current certificate is unchanged.

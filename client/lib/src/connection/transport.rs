@@ -1,4 +1,7 @@
 //! Connections to nodes: TLS 1.3 with a client certificate, or plaintext within this machine.
+//!
+//! A client whose certificate has expired fetches its renewal before it connects, so no caller has
+//! to know about that.
 
 use std::{
     io,
@@ -12,17 +15,28 @@ use std::{
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
-use proofline_proto::{backoff::Backoff, text_file::read_lines};
+use proofline_proto::{
+    backoff::Backoff,
+    clock,
+    text_file::read_lines,
+    user_agent,
+    v1::{self, control_client::ControlClient},
+};
 use rustls::{ClientConfig, RootCertStore, client::Resumption, crypto::ring, version::TLS13};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _};
 use thiserror::Error;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::{
+    io::AsyncBufReadExt as _,
+    net::{TcpStream, lookup_host},
+};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::Channel;
 use tower::service_fn;
 
 use crate::connection::{
+    certificate::OwnCertificate,
     coalescing::CoalescingStream,
+    fault::Fault,
     profile::{ChannelKind, Endpoint, TlsFiles},
 };
 
@@ -77,6 +91,10 @@ enum ConnectError {
     Host(String),
     #[error("not connected within {} ms", .0.as_millis())]
     TimedOut(Duration),
+    #[error("the TLS connection was not accepted: {0}")]
+    Rejected(String),
+    #[error("the certificate {path} has expired, and was not renewed: {reason}")]
+    Expired { path: PathBuf, reason: String },
 }
 
 /// An adaptive connect timeout. It starts short, so that a hanging node costs little while others
@@ -146,6 +164,8 @@ pub(crate) fn channel(
         .unwrap_or_default();
 
     let settings = tonic::transport::Endpoint::from(uri)
+        .user_agent(user_agent::own())
+        .expect("a version is printable")
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
@@ -165,13 +185,58 @@ pub(crate) fn channel(
             // Each connection reads the files again. This only reports unusable ones at once.
             client_config(files)?;
             let files = files.clone();
-            Ok(settings.connect_with_connector_lazy(service_fn(move |uri| {
+            let renewing = settings.clone();
+            let connect = move |uri| {
                 let connect_timeout = Arc::clone(&connect_timeout);
-                let files = files.clone();
-                async move { connect_timeout.wait(connect_tls(uri, files)).await }
-            })))
+                let (settings, files) = (settings.clone(), files.clone());
+                async move {
+                    connect_timeout
+                        .wait(renew_if_expired(&settings, &files))
+                        .await?;
+                    connect_timeout.wait(connect_tls(uri, files)).await
+                }
+            };
+            Ok(renewing.connect_with_connector_lazy(service_fn(connect)))
         }
     }
+}
+
+/// Fetches the renewal of an expired certificate, over a connection of its own: a node serves
+/// nothing else on that one. Whether it has expired is for the node's clock to say.
+async fn renew_if_expired(
+    settings: &tonic::transport::Endpoint,
+    files: &TlsFiles,
+) -> Result<(), ConnectError> {
+    let now_s = clock::system_since_epoch().as_secs();
+    let present = OwnCertificate::read(&files.certificate).ok();
+    let Some(present) = present.filter(|own| own.not_after_unix_s < now_s) else {
+        return Ok(());
+    };
+    let expired = |reason: String| ConnectError::Expired {
+        path: files.certificate.clone(),
+        reason,
+    };
+
+    let own_files = files.clone();
+    let connect = service_fn(move |uri| connect_tls(uri, own_files.clone()));
+    let mut node = ControlClient::new(settings.connect_with_connector_lazy(connect));
+    let request = v1::GetCertificatesRequest {
+        public_keys: vec![present.key.to_vec()],
+    };
+    let certificates = match node.get_certificates(request).await {
+        Ok(response) => response.into_inner().certificates,
+        // The server of an ended log has no renewals, and has accepted the certificate.
+        Err(status) if status.code() == tonic::Code::Unimplemented => Vec::new(),
+        Err(status) => return Err(expired(Fault::of(&status).to_string())),
+    };
+
+    for certificate in certificates {
+        let replaced = present.replace(files, &certificate.pem);
+        if replaced.map_err(|it| expired(it.to_string()))?.is_some() {
+            break;
+        }
+    }
+    Ok(())
 }
 
 async fn connect_plaintext(uri: Uri) -> Result<TokioIo<CoalescingStream<TcpStream>>, ConnectError> {
@@ -189,9 +254,15 @@ async fn connect_tls(
     let host = host_of(&uri)?;
     let server = ServerName::try_from(host.clone()).map_err(|_| ConnectError::Host(host))?;
     let connector = TlsConnector::from(Arc::new(client_config(&files)?));
-    Ok(TokioIo::new(CoalescingStream(
-        connector.connect(server, connect_tcp(&uri).await?).await?,
-    )))
+    let mut stream = connector.connect(server, connect_tcp(&uri).await?).await?;
+
+    // In TLS 1.3, a server judges the client's certificate after the client has finished. Its first
+    // HTTP/2 frame shows that it accepts, so a refusal never looks like a lost response.
+    match stream.fill_buf().await {
+        Ok([]) => Err(ConnectError::Rejected("it was closed".to_owned())),
+        Ok(_) => Ok(TokioIo::new(CoalescingStream(stream))),
+        Err(error) => Err(ConnectError::Rejected(error.to_string())),
+    }
 }
 
 async fn connect_tcp(uri: &Uri) -> Result<TcpStream, ConnectError> {

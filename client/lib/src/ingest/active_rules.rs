@@ -2,7 +2,7 @@
 //! them, and erasures.
 
 use proofline_proto::v1::{self, command::Action, entry_core::Body};
-use proofline_verifier::{EntryIndex, Policy};
+use proofline_verifier::{EntryIndex, Policy, decode_canonical};
 use thiserror::Error;
 
 use crate::connection::{
@@ -57,12 +57,15 @@ impl Client {
         let index = rules.rule_set.map_or(0, |set| set.activated_index);
         let error = |cause: String| UnprovenActivation { index, cause };
         let proven = self
-            .prove(policy, EntryIndex(index), rules.entry)
+            .prove_known(policy, EntryIndex(index), rules.entry)
             .await
             .map_err(|cause| error(cause.to_string()))?;
 
         let command = if let Body::Command(signed) = proven.entry.body {
-            signed.decode_action().ok()
+            // An unknown field of the activation itself may change what its files mean.
+            decode_canonical::<v1::Command>("Command", &signed.command)
+                .map_err(|cause| error(cause.to_string()))?
+                .action
         } else {
             None
         };

@@ -145,9 +145,9 @@ pub(super) fn record_of(
     if logged.entry.is_empty() {
         return Ok(None);
     }
-    let entry = LogEntry::parse(&logged.entry)
+    let entry = LogEntry::parse_known(&logged.entry)
         .ok()
-        .and_then(|entry| entry.event.zip(entry.decision));
+        .and_then(|(entry, _)| entry.event.zip(entry.decision));
     let (mut intent, decision) = entry.ok_or_else(|| {
         ApiError::unreachable(format!("entry {} cannot be read as a call", logged.index))
     })?;

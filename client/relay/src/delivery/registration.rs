@@ -19,8 +19,8 @@ const LOG_INTERVAL: Duration = Duration::from_hours(1);
 pub(crate) fn expiry_warning(certificate: &OwnCertificate) -> Option<String> {
     match certificate.left() {
         Duration::ZERO => Some(
-            "the profile's certificate has expired: copy a new one from `proofline ca renew --out \
-             DIR`"
+            "the profile's certificate has expired: run `proofline ca renew`, and the relay fetches \
+             the new one"
                 .to_owned(),
         ),
         left if left < WARNING_PERIOD => Some(format!(

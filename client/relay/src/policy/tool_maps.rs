@@ -10,7 +10,7 @@ use std::{
     ops::Deref,
     path::Path,
     sync::{
-        Arc, Mutex, PoisonError, RwLock,
+        Arc, Mutex, MutexGuard, PoisonError, RwLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -81,6 +81,8 @@ pub(crate) struct ToolMaps {
     is_refreshed: watch::Sender<bool>,
     /// False while all activated maps apply, and neither the cache nor a node has said which they are.
     is_known: watch::Sender<bool>,
+    /// Why the latest activation that a node has sent is not in use.
+    adoption_error: Mutex<Option<String>>,
 }
 
 impl ToolMaps {
@@ -103,6 +105,7 @@ impl ToolMaps {
             store: Arc::clone(store),
             is_refreshed: watch::Sender::new(false),
             is_known: watch::Sender::new(is_known),
+            adoption_error: Mutex::default(),
         }))
     }
 
@@ -181,11 +184,27 @@ impl ToolMaps {
             return Ok(());
         };
 
-        self.adopt(config, client, response, (has_maps, known_index))
-            .await?;
+        let adopted = self
+            .adopt(config, client, response, (has_maps, known_index))
+            .await;
+        *self.adoption_error() = adopted.as_ref().err().map(|error| format!("{error:#}"));
+        adopted?;
+
         self.is_known
             .send_if_modified(|is_known| !std::mem::replace(is_known, true));
         Ok(())
+    }
+
+    /// Says that the relay decides by older maps than the log's, as after one that it cannot parse.
+    pub(crate) fn outdated_warning(&self) -> Option<String> {
+        let error = self.adoption_error().clone()?;
+        Some(format!("the activated tool maps are not in use: {error}"))
+    }
+
+    fn adoption_error(&self) -> MutexGuard<'_, Option<String>> {
+        self.adoption_error
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes over the maps and the apply version of a node's response, where they are newer.

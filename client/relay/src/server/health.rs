@@ -169,6 +169,7 @@ fn warnings(tenant: &Tenant) -> impl Iterator<Item = String> + use<> {
         tenant.registration.certificate_warning(),
         tenant.issuer.keyring.warning(),
         tenant.policy.maps.ignored_warning(),
+        tenant.policy.maps.outdated_warning(),
     ]
     .into_iter()
     .flatten()

@@ -124,7 +124,14 @@ pub(super) async fn read_log(
         read += run.entries.len() as u64;
         progress(read, total);
 
-        for entry in run.entries {
+        for (index, entry) in (run.first.0..).zip(run.entries) {
+            // It would look like a divergence.
+            if let Err(error) = proofline_verifier::LogEntry::parse(&entry)
+                && error.is_later_release()
+            {
+                return Err(error).with_context(|| format!("entry {index} cannot be judged"));
+            }
+
             match push(entry) {
                 Err(Divergence::Store(fault)) => return Err(fault.into()),
                 pushed => pushed.context("the log is not what its submissions produce")?,

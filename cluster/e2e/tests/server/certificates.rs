@@ -97,6 +97,9 @@ async fn days_left(world: &World, place: usize, certificate: &str) -> i64 {
 #[tokio::test]
 async fn renewed_certificates_need_no_restart() {
     let world = ending_soon().await;
+    world
+        .grant("reader", proofline_proto::v1::Role::Auditor, "*")
+        .await;
     let reader = world.plan().profile("reader").with_extension("pem");
     let before = fs::read(&reader).unwrap();
     let (code, said, warned) = proofline(&world, "admin", &["status"]);

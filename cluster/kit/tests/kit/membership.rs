@@ -90,7 +90,7 @@ async fn stalled_learner_is_removed() {
 async fn peer_api_serves_only_members() {
     let kit = Kit::start();
     let status = peer_at(&kit, 0, "node-1")
-        .get_status(peer::GetStatusRequest { outlets: false })
+        .get_status(peer::GetStatusRequest::default())
         .await
         .unwrap()
         .into_inner();
@@ -104,7 +104,7 @@ async fn peer_api_serves_only_members() {
     };
     let refusals = [
         stranger
-            .get_status(peer::GetStatusRequest { outlets: false })
+            .get_status(peer::GetStatusRequest::default())
             .await
             .map(drop),
         stranger

@@ -40,12 +40,14 @@ fn open_duties_warn_and_stop_nothing() {
         "--add --tools codex",
         "`session_bytes_read` may begin to fire",
         "`turn_calls` may fire less often",
+        "may not read apply version 5",
+        "auditor (auditor): no call seen",
     ] {
         expect(&upgraded, 0, warning);
     }
     assert_eq!(
         told(&upgraded).matches("warning:").count(),
-        5,
+        6,
         "{upgraded:?}"
     );
 
@@ -67,7 +69,7 @@ fn remedies_end_the_warnings() {
     expect(&kit.typed("auditor", "cluster backup copy"), 0, "verified");
 
     let upgraded = upgrade(&kit, "--reason test");
-    expect(&upgraded, 0, "not checked: the releases of relays");
+    expect(&upgraded, 0, "not checked: the auditors' verifiers");
     assert!(!told(&upgraded).contains("warning:"), "{upgraded:?}");
 }
 
@@ -79,4 +81,5 @@ fn checks_that_cannot_run_say_so() {
     let signed = upgrade(&kit, "--sign-to upgrade.command --timeout 1");
     expect(&signed, 0, "could not check the cluster's health");
     expect(&signed, 0, "could not check the rules and tool maps");
+    expect(&signed, 0, "could not check the releases of the clients");
 }

@@ -7,10 +7,17 @@ use proofline_proto::{
         PutCertificatesResponse,
     },
 };
-use tonic::Status;
+use tonic::{Request, Status};
 
-use super::{NodeContext, status::malformed};
-use crate::{api::access::Caller, net::certificates::KEY_HASH_BYTES};
+use super::{
+    NodeContext, caller,
+    status::{certificate_expired, malformed},
+};
+use crate::{
+    api::access::{Caller, Rpc, TenantScope},
+    context::client_call,
+    net::{certificates::KEY_HASH_BYTES, tls},
+};
 
 /// Certificates or keys in one request.
 const PER_REQUEST_MAX: usize = 256;
@@ -32,28 +39,64 @@ impl NodeContext {
         Ok(PutCertificatesResponse { taken, refused })
     }
 
+    /// A caller with an expired certificate gets only the renewal for the key that it has proven.
     pub(super) async fn kept_certificates(
         &self,
-        request: GetCertificatesRequest,
+        request: Request<GetCertificatesRequest>,
     ) -> Result<GetCertificatesResponse, Status> {
-        check_number(request.public_keys.len())?;
-        let keys = request
-            .public_keys
-            .into_iter()
-            .map(<[u8; KEY_HASH_BYTES]>::try_from)
-            .collect::<Result<Vec<_>, _>>();
-        let keys =
-            keys.map_err(|_| malformed(Reason::Malformed, "a hash of a key has 32 bytes"))?;
+        let connected = request.extensions().get::<tls::Caller>();
+        let expired = connected.and_then(tls::Caller::expired_certificate);
+        match expired {
+            Some(_) => self.check_begun()?,
+            None => self.check_role(
+                &caller(&request)?,
+                Rpc::GetCertificates,
+                TenantScope::Everything,
+            )?,
+        }
 
-        let certificates = self.certificates.clone();
-        let reading = tokio::task::spawn_blocking(move || certificates.get(&keys));
-        let found = reading
-            .await
-            .map_err(|_| Status::internal("a read was interrupted"))?;
-        let certificates = found.map_err(|error| {
+        let wanted = &request.get_ref().public_keys;
+        check_number(wanted.len())?;
+        let keys = wanted.iter().map(|key| key.as_slice().try_into());
+        let mut keys: Vec<[u8; KEY_HASH_BYTES]> = keys
+            .collect::<Result<_, _>>()
+            .map_err(|_| malformed(Reason::Malformed, "a hash of a key has 32 bytes"))?;
+        keys.retain(|key| expired.is_none_or(|own| own.key == *key));
+
+        let node = self.clone();
+        let reading =
+            self.read_applied(move |_| Ok((node.certificates.get(&keys), node.roles_by_holder()?)));
+        let (found, roles) = reading.await?;
+        let mut certificates = found.map_err(|error| {
             Status::internal(format!("the certificates cannot be read: {error}"))
         })?;
-        Ok(GetCertificatesResponse { certificates })
+        certificates.retain(|certificate| roles.contains_key(&certificate.spiffe_id));
+
+        let presented = connected.and_then(|caller| caller.certificate.as_deref());
+        let renewed = presented.filter(|own| {
+            let mut same_key = certificates
+                .iter()
+                .filter(|it| it.public_key_sha256 == own.key);
+            same_key.any(|renewal| renewal.not_after_unix_s > own.not_after_unix_s)
+        });
+        if let Some(own) = renewed {
+            let user_agent = request.metadata().get("user-agent");
+            let mut call = client_call(own, user_agent.and_then(|it| it.to_str().ok()));
+            call.renewal_fetched_unix_ns = call.last_call_unix_ns;
+            self.client_table.merge(call);
+        }
+
+        match expired.filter(|_| renewed.is_none()) {
+            None => Ok(GetCertificatesResponse { certificates }),
+            Some(own) if roles.contains_key(own.holder.as_str()) => Err(certificate_expired(
+                own,
+                "this node has no renewal: ask the keeper of the CA to run `proofline ca renew`",
+            )),
+            Some(own) => Err(certificate_expired(
+                own,
+                "its holder has no role, and so gets no renewal",
+            )),
+        }
     }
 }
 

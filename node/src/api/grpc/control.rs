@@ -375,7 +375,10 @@ impl NodeContext {
         )?;
 
         let tenants_without_retention = self.tenants_without_retention().await?;
-        let status = self.cluster().await;
+        let (status, clients) = tokio::join!(self.cluster(), self.review_clients());
+        let clients = clients.map_err(|error| {
+            Status::internal(format!("the table of clients cannot be read: {error}"))
+        })?;
 
         let node = self.clone();
         let nodes = status.nodes.clone();
@@ -384,6 +387,7 @@ impl NodeContext {
         Ok(Response::new(ClusterStatusResponse {
             tenants_without_retention,
             redundancy,
+            clients,
             ..status
         }))
     }
@@ -415,14 +419,7 @@ impl NodeContext {
         &self,
         request: Request<GetCertificatesRequest>,
     ) -> Result<Response<GetCertificatesResponse>, Status> {
-        self.check_role(
-            &caller(&request)?,
-            Rpc::GetCertificates,
-            TenantScope::Everything,
-        )?;
-        self.kept_certificates(request.into_inner())
-            .await
-            .map(Response::new)
+        self.kept_certificates(request).await.map(Response::new)
     }
 
     async fn list_token_keys(

@@ -11,7 +11,9 @@ use std::{
 use arc_swap::ArcSwap;
 use proofline_proto::{
     Reason, durable,
-    v1::{self, cluster_client::ClusterClient, logs_client::LogsClient},
+    v1::{
+        self, cluster_client::ClusterClient, control_client::ControlClient, logs_client::LogsClient,
+    },
 };
 use tonic::{Code, Response, Status, transport::Channel};
 use tonic_types::StatusExt as _;
@@ -19,11 +21,15 @@ use tonic_types::StatusExt as _;
 use super::status::retryable_status;
 use crate::{
     member::Member,
-    net::tls::{AddressError, Transport},
+    net::{
+        certificates,
+        tls::{AddressError, Transport},
+    },
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
+const RENEWAL_INTERVAL: Duration = Duration::from_mins(1);
 
 /// A client for the nodes of the newest log, with failover.
 pub(crate) struct LiveClusterClient {
@@ -150,6 +156,53 @@ impl LiveClusterClient {
 
             tokio::time::sleep(ANNOUNCE_INTERVAL).await;
         }
+    }
+
+    /// Asks the nodes for a renewal of this server's certificate: regularly, and sooner while it has
+    /// expired. Never returns.
+    pub(crate) async fn keep_certificate(&self) {
+        let Transport::Mutual { credentials, .. } = &self.transport else {
+            return std::future::pending().await;
+        };
+
+        let mut last_error = None;
+        loop {
+            let renewing = certificates::renew_from(credentials, |key| self.renewals(key.to_vec()));
+            let error = renewing.await.err();
+            if let Some(reason) = error.as_ref().filter(|_| error != last_error) {
+                tracing::warn!(
+                    reason,
+                    "there is a renewed certificate for this server, but it cannot be used"
+                );
+            }
+            last_error = error;
+
+            let is_valid = credentials.validity_problem().is_none();
+            tokio::time::sleep(if is_valid {
+                RENEWAL_INTERVAL
+            } else {
+                ANNOUNCE_INTERVAL
+            })
+            .await;
+        }
+    }
+
+    async fn renewals(&self, key: Vec<u8>) -> Vec<v1::Certificate> {
+        let nodes = self.nodes.load_full();
+        let calls = nodes.iter().map(|(_, channel)| {
+            let public_keys = vec![key.clone()];
+            let mut node = ControlClient::new(channel.clone());
+            tokio::time::timeout(REQUEST_TIMEOUT, async move {
+                node.get_certificates(v1::GetCertificatesRequest { public_keys })
+                    .await
+            })
+        });
+
+        let answers = futures::future::join_all(calls).await.into_iter();
+        let answers = answers.flatten().flatten();
+        answers
+            .flat_map(|it| it.into_inner().certificates)
+            .collect()
     }
 
     pub(crate) async fn logs(&self) -> Result<v1::ListLogsResponse, Status> {

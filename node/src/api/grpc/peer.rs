@@ -379,7 +379,14 @@ impl PeerService {
         } else {
             Vec::new()
         };
+        let clients = if request.get_ref().clients {
+            let node = self.0.clone();
+            self.0.read_applied(move |_| Ok(node.own_clients())).await?
+        } else {
+            Vec::new()
+        };
         Ok(Response::new(GetStatusResponse {
+            clients,
             status: Some(status),
             clock_unix_ns: unix_ns(),
             outlets,

@@ -12,7 +12,10 @@ use tonic::{Code, Status};
 pub(super) use crate::net::status::retryable_status;
 use crate::{
     context::{QueryLimitError, read_barrier::NotCurrent},
-    net::status::{FAILOVER_DELAY, RETRY_DELAY, StatusBuilder},
+    net::{
+        status::{FAILOVER_DELAY, RETRY_DELAY, StatusBuilder},
+        tls::PresentedCertificate,
+    },
     payloads::VaultError,
     raft::inbox::{AdmissionError, SubmissionError},
 };
@@ -421,6 +424,17 @@ pub(crate) fn log_not_here(log: u32) -> Status {
         .with("log", log)
         .retry(RETRY_DELAY)
         .status(format!("this node does not have log {log}"))
+}
+
+/// It is retryable like a failed handshake, so that no collector gives up a batch for it.
+pub(crate) fn certificate_expired(certificate: &PresentedCertificate, consequence: &str) -> Status {
+    let holder = &certificate.holder;
+    StatusBuilder::new(Code::Unavailable, Reason::CertificateExpired)
+        .with("not_after_unix_s", certificate.not_after_unix_s)
+        .retry(RETRY_DELAY)
+        .status(format!(
+            "the certificate of {holder} has expired, and {consequence}"
+        ))
 }
 
 /// Returns whether a status has this reason.

@@ -16,7 +16,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use thiserror::Error;
 use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 
-use super::{SpiffeError, SpiffeId, verifier::NodeVerifier};
+use super::{SpiffeError, SpiffeId, renewal_grace::GraceVerifier, verifier::NodeVerifier};
 use crate::time::TlsClock;
 
 const ALPN: &[u8] = b"h2";
@@ -95,6 +95,7 @@ struct LoadedCredentials {
     key: PrivateKeyDer<'static>,
     roots: Arc<RootCertStore>,
     server: Arc<ServerConfig>,
+    renewing_server: Arc<ServerConfig>,
     open_server: Arc<ServerConfig>,
 }
 
@@ -200,6 +201,11 @@ impl Credentials {
         Arc::clone(&self.current().server)
     }
 
+    /// Like [`Self::server`], but the certificate may have expired recently.
+    pub(super) fn renewing_server(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.current().renewing_server)
+    }
+
     /// Returns the server configuration with optional client authentication. A certificate, if
     /// presented, must be under the roots.
     pub(super) fn open_server(&self) -> Arc<ServerConfig> {
@@ -275,7 +281,9 @@ impl LoadedCredentials {
             Ok::<_, CredentialsError>(Arc::new(server))
         };
 
+        let renewing = Arc::new(GraceVerifier(Arc::clone(&named)));
         let named = server(named, &[ALPN])?;
+        let renewing_server = server(renewing, &[ALPN])?;
         let anybody = server(anybody, &[ALPN, b"http/1.1"])?;
         Ok(Self {
             validity: chain.iter().map(validity).collect(),
@@ -283,6 +291,7 @@ impl LoadedCredentials {
             key,
             roots,
             server: named,
+            renewing_server,
             open_server: anybody,
         })
     }

@@ -25,6 +25,8 @@ pub enum Security {
     Plaintext,
     /// By a certificate under the roots of these credentials.
     Mutual(Arc<Credentials>),
+    /// Like `Mutual`, but a recently expired certificate may connect, without an identity.
+    Renewing(Arc<Credentials>),
     /// By an optional certificate under these roots: unauthenticated callers are served too.
     Optional(Arc<Credentials>),
 }
@@ -107,19 +109,12 @@ async fn handshake(
 ) -> io::Result<Connection> {
     stream.set_nodelay(true)?;
     let address = stream.peer_addr()?;
-    match security {
-        Security::Plaintext => Ok(Connection::plaintext(stream, address, slot)),
-        Security::Mutual(credentials) => {
-            let stream = TlsAcceptor::from(credentials.server())
-                .accept(stream)
-                .await?;
-            Ok(Connection::tls(stream, address, slot))
-        }
-        Security::Optional(credentials) => {
-            let stream = TlsAcceptor::from(credentials.open_server())
-                .accept(stream)
-                .await?;
-            Ok(Connection::tls(stream, address, slot))
-        }
-    }
+    let config = match security {
+        Security::Plaintext => return Ok(Connection::plaintext(stream, address, slot)),
+        Security::Mutual(credentials) => credentials.server(),
+        Security::Renewing(credentials) => credentials.renewing_server(),
+        Security::Optional(credentials) => credentials.open_server(),
+    };
+    let stream = TlsAcceptor::from(config).accept(stream).await?;
+    Ok(Connection::tls(stream, address, slot))
 }

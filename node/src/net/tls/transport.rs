@@ -106,6 +106,8 @@ impl Transport {
                 name: name.clone(),
                 address: address.clone(),
             })?
+            .user_agent(proofline_proto::user_agent::own())
+            .expect("a version is printable")
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)

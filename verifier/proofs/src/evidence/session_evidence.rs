@@ -9,7 +9,7 @@ use crate::check::{CheckName, Checklist, EvidenceKind, NotProven, Outcome, Refus
 use crate::completeness::LogSegment;
 use crate::consistency::HeldCheckpoint;
 use crate::coordinate::{EntryIndex, SessionPosition};
-use crate::entry::{EntryError, LogEntry, continued_by};
+use crate::entry::{EntryError, LogEntry, continued_by, session_hashes};
 use crate::evidence::batches::SessionBatches;
 use crate::evidence::registrations::{self, RegistrationError};
 use crate::evidence::{Checked, FormatError, begin, decode_file, part, trust, verify_proven};
@@ -387,6 +387,28 @@ fn describe_order(seal: &Option<EntryIndex>) -> String {
     )
 }
 
+/// Checks the members against the proven entry without understanding them, because a forger can add
+/// an unknown field too.
+fn check_last_root(
+    evidence: &v1::SessionEvidence,
+    last: &v1::ProvenEntry,
+) -> Result<(), SessionError> {
+    let mut tree = Frontier::default();
+    let members = evidence.members.iter();
+    for (leaf, _) in members.filter_map(|member| session_hashes(&member.entry)) {
+        tree.push(leaf);
+    }
+
+    match session_hashes(&last.entry) {
+        Some((_, named)) if named != tree.root() => Err(SessionError::Root {
+            index: EntryIndex(last.index),
+            named,
+            computed: tree.root(),
+        }),
+        Some(_) | None => Ok(()),
+    }
+}
+
 /// The entries of a file, in the order of their positions.
 struct SessionPart<'a> {
     evidence: &'a v1::SessionEvidence,
@@ -400,7 +422,12 @@ impl<'a> SessionPart<'a> {
     ) -> Result<Self, SessionError> {
         let entries = evidence.members.iter().map(|member| &member.entry);
         let parse = |(position, bytes): (usize, &Vec<u8>)| {
-            LogEntry::parse(bytes).map_err(|source| SessionError::Entry { position, source })
+            LogEntry::parse(bytes).or_else(|source| {
+                if source.is_later_release() {
+                    check_last_root(evidence, last)?;
+                }
+                Err(SessionError::Entry { position, source })
+            })
         };
         let members = entries
             .enumerate()

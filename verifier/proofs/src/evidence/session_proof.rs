@@ -6,7 +6,7 @@ use thiserror::Error;
 use crate::check::{CheckName, Checklist, EvidenceKind, NotProven, Outcome, Refusal};
 use crate::consistency::HeldCheckpoint;
 use crate::coordinate::{EntryIndex, SessionPosition, TreeSize};
-use crate::entry::{EntryError, LogEntry, SessionLocation};
+use crate::entry::{EntryError, LogEntry, SessionLocation, session_hashes};
 use crate::evidence::{
     Checked, FormatError, ProvenEntry, begin, decode_file, not_shown_by, part, trust, verify_proven,
 };
@@ -184,10 +184,22 @@ struct LocationPair<'a> {
 
 impl EntryPair {
     fn parse(proof: &v1::SessionProof, last: &v1::ProvenEntry) -> Result<Self, SessionProofError> {
-        Ok(Self {
-            entry: LogEntry::parse(&proof.entry)?,
-            last: LogEntry::parse_at(&last.entry, EntryIndex(last.index))?,
-        })
+        let parsed = LogEntry::parse(&proof.entry).and_then(|entry| {
+            let last = LogEntry::parse_at(&last.entry, EntryIndex(last.index))?;
+            Ok(Self { entry, last })
+        });
+
+        // A forger can add an unknown field too, so the hashes must hold all the same.
+        if parsed.as_ref().is_err_and(EntryError::is_later_release)
+            && let Some((leaf, _)) = session_hashes(&proof.entry)
+            && let Some((_, root)) = session_hashes(&last.entry)
+        {
+            let position = SessionPosition(proof.position).into();
+            let path = parse_path(&proof.session_path)?;
+            let roots = fold_path(leaf, position, TreeSize(proof.session_size), &path)?;
+            expect_root(roots.whole, root)?;
+        }
+        Ok(parsed?)
     }
 
     fn locations(&self) -> Result<LocationPair<'_>, SessionProofError> {

@@ -18,6 +18,7 @@ use proofline_client::{
     PayloadBackupReport,
 };
 use proofline_proto::{shell, v1};
+use proofline_verifier::EntryError;
 use proofline_views::{
     Connection,
     connection::CheckedCheckpoint,
@@ -223,6 +224,7 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         repaired,
         set_aside,
         without_state,
+        first_later_entry,
         ..
     } = report;
     for folder in set_aside {
@@ -333,6 +335,12 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
             "{unavailable} payloads are not in the backup, because no node could read them: see \
              `proofline cluster status`"
         );
+        return Ok(output.with_error(error).with_exit(Exit::Undecided));
+    }
+    if let Some(index) = first_later_entry {
+        let error = anyhow::Error::from(EntryError::later_release()).context(format!(
+            "the backup has the exact bytes of every entry, but entry {index} is not fully checked"
+        ));
         return Ok(output.with_error(error).with_exit(Exit::Undecided));
     }
     Ok(output)
@@ -541,6 +549,14 @@ async fn check(
             format!(
                 "INCOMPLETE: it is shorter than the ledger recorded, so it has lost its last runs, \
                  or an old copy has replaced it{hint}"
+            ),
+            Exit::Undecided,
+        )
+    } else if let Some(index) = found.first_later_entry {
+        (
+            format!(
+                "UNDECIDED: every file is intact, but entry {index} was written by a later release. \
+                 Upgrade this program to check all of it"
             ),
             Exit::Undecided,
         )

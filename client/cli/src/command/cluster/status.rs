@@ -4,7 +4,7 @@ use anyhow::Result;
 use proofline_verifier::escape;
 use proofline_views::{
     self as views, Connection,
-    cluster::{ClusterHealth, redundancy},
+    cluster::{ClusterHealth, clients, redundancy},
 };
 
 use super::logs::UNCONFIRMED;
@@ -81,6 +81,22 @@ pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
         headings,
         status.nodes.iter().map(views::cluster::row),
     ));
+
+    if !status.clients.is_empty() {
+        let headings = [
+            "CLIENT",
+            "ROLES",
+            "LAST CALL",
+            "CERTIFICATE ENDS",
+            "RELEASE",
+        ];
+        let rows = status.clients.iter().take(clients::NAMED_MAX);
+        text.push('\n');
+        text.push_str(&table(headings, rows.map(clients::row)));
+    }
+    if let more @ 1.. = status.clients.len().saturating_sub(clients::NAMED_MAX) {
+        text.push_str(&format!("{more} more clients: --output json has all\n"));
+    }
 
     text.extend(
         views::cluster::node_problems(&status.nodes)

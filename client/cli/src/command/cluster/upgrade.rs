@@ -11,7 +11,10 @@ use proofline_verifier::escape;
 use proofline_views::Connection;
 
 use crate::{
-    arguments::SigningArguments, command::signing::submit, exit::UsageError, output::CommandOutput,
+    arguments::SigningArguments,
+    command::{older_clients, signing::submit},
+    exit::UsageError,
+    output::CommandOutput,
 };
 
 #[derive(Debug, Args)]
@@ -19,7 +22,8 @@ use crate::{
 This cannot be undone: older releases cannot open the log afterwards. `proofline cluster status` shows the version in force.
 
 It first warns of health problems, an old backup, shipped packs and tool maps that are out of date, and facts whose meaning changes. \
-Warnings do not stop it. To read them before anything changes, give --sign-to.
+Warnings do not stop it. To read them before anything changes, give --sign-to. \
+It also names the clients that may not read the new version, and then asks in a terminal.
 
 Example:
   proofline cluster upgrade --reason 'new release' --signer alice=alice.key.pem --signer bob=bob.key.pem")]
@@ -33,6 +37,9 @@ pub(crate) struct UpgradeArguments {
     /// Allow a version that may still change: only for a log that you will delete
     #[arg(long)]
     draft: bool,
+    /// Do not ask in a terminal if clients may not read the new version
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     signing: SigningArguments,
 }
@@ -55,10 +62,13 @@ pub(super) async fn run(
     for warning in Box::pin(preflight::warnings(to, connection)).await {
         errln!("warning: {}", escape(&warning));
     }
-    errln!(
-        "note: not checked: the releases of relays, clients and verifiers, and the other steps in \
-         CHANGELOG.md"
-    );
+    let clients = older_clients::read(connection).await;
+    let risk = format!("may not read apply version {to}");
+    let has_older = older_clients::warn(&clients, &risk, |it| it.apply_version_known < to);
+    errln!("note: not checked: the auditors' verifiers, and the other steps in CHANGELOG.md");
+    if has_older && !arguments.yes {
+        older_clients::confirm()?;
+    }
 
     let action = Action::RaiseApplyVersion(v1::RaiseApplyVersion {
         to,

@@ -14,8 +14,8 @@ use proofline_client::{EntryReader, Link, ReadMode, TileArchive};
 use proofline_ledger::{Divergence, Replay};
 use proofline_proto::{logs, v1};
 use proofline_verifier::{
-    Checkpoint, EndedLog, EntryIndex, Frontier, LogHash, Policy, TreeHash as _, TreeHead, TreeSize,
-    parse_path, verify_consistency,
+    Checkpoint, EndedLog, EntryIndex, Frontier, LogEntry, LogHash, Policy, TreeHash as _, TreeHead,
+    TreeSize, parse_path, verify_consistency,
 };
 use proofline_views::{
     Connection,
@@ -128,6 +128,8 @@ struct ReplayResult {
     earlier: Vec<TreeHead<LogHash>>,
     tree: Frontier<LogHash>,
     divergence: Option<Divergence>,
+    /// The index of the entry of a later release at which the replay stopped.
+    later: Option<u64>,
     state: Option<DerivedState>,
 }
 
@@ -164,6 +166,7 @@ struct ReplayProgress {
     tree: Frontier<LogHash>,
     replay: Option<Replay<TemporaryStore>>,
     divergence: Option<Divergence>,
+    later: Option<u64>,
 }
 
 impl ReplayProgress {
@@ -184,6 +187,7 @@ impl ReplayProgress {
             tree: Frontier::default(),
             replay: Some(Replay::over(TemporaryStore::new()?)?),
             divergence: None,
+            later: None,
         })
     }
 
@@ -195,6 +199,12 @@ impl ReplayProgress {
 
         self.bar.inc(entries.len() as u64);
         for entry in entries {
+            let is_later = || LogEntry::parse(&entry).is_err_and(|it| it.is_later_release());
+            if self.replay.is_some() && is_later() {
+                self.later = Some(logs::first(log) + self.tree.size().0);
+                self.replay = None;
+            }
+
             self.tree.push(LogHash::leaf(&entry));
             match push(&mut self.replay, entry) {
                 Some(Divergence::Store(fault)) => return Err(fault.into()),
@@ -212,6 +222,7 @@ impl ReplayProgress {
             earlier: self.earlier,
             tree: self.tree,
             divergence: self.divergence.or(unfinished),
+            later: self.later,
             state,
         }
     }
@@ -279,7 +290,14 @@ fn answer(run: ReplayResult, checkpoint: &Checkpoint, tree: TreeMatch) -> Comman
     };
     let entries = run.earlier.iter().map(|tree| tree.size.0).sum::<u64>() + run.tree.size().0;
 
+    let later = run.later.map(|index| {
+        format!(
+            "UNDECIDED: entry {index} was written by a later release, so the replay stopped there. \
+             Upgrade this program"
+        )
+    });
     let (verdict, exit) = match (&run.divergence, tree) {
+        (None, TreeMatch::Matches) if let Some(later) = &later => (later.as_str(), Exit::Undecided),
         (None, TreeMatch::Matches) => ("the log is what its submissions produce", Exit::Done),
         // Only --to ends inside a batch: nothing is wrong with what was replayed.
         (Some(Divergence::Incomplete(_)), TreeMatch::Matches) => (

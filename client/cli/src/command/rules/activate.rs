@@ -11,10 +11,13 @@ use proofline_proto::{
 };
 use proofline_views::{self as views, Connection, rules::changes::RuleChanges};
 
-use super::{bundle, dead_rules, pack, simulate, warnings};
+use super::{bundle, dead_rules, pack, readers, simulate, warnings};
 use crate::{
     arguments::SigningArguments,
-    command::signing::{rule_changes_text, sign_and_submit},
+    command::{
+        older_clients,
+        signing::{rule_changes_text, sign_and_submit},
+    },
     output::CommandOutput,
     prompt,
 };
@@ -43,7 +46,8 @@ pub(crate) struct ActivateArguments {
     /// Let --observe stop the enforcement of rules that are enforced now
     #[arg(long, requires = "observe")]
     demote: bool,
-    /// Do not ask in a terminal before enforced rules or tool maps are removed or weakened
+    /// Do not ask in a terminal before enforced rules or tool maps are removed or weakened, or if
+    /// clients may not parse the new ones
     #[arg(long)]
     yes: bool,
     /// Reason, recorded in the log
@@ -107,6 +111,14 @@ pub(super) async fn run(
     }
 
     err!("{}", dead_rules::warnings(&set, &bundle::combined(&maps)));
+
+    let new_rules =
+        Some(&set).filter(|set| active_set.as_ref().is_none_or(|it| it.text() != set.text()));
+    let mut new_maps = maps.clone();
+    new_maps.retain(|file| active_maps.iter().all(|active| active.text != file.text));
+    if readers::warn(new_rules, &new_maps, connection).await && !arguments.yes {
+        older_clients::confirm()?;
+    }
 
     let (rules, mut bundle) = if Feature::RuleBundles.is_in(active.apply_version) {
         bundle::pack(set.text(), maps)?

@@ -23,6 +23,9 @@ pub struct BackupCheck {
     pub last_committed_unix_ns: Option<u64>,
     /// A segment beyond the last manifest: a run was interrupted, or its manifest is gone.
     pub continuation: Option<String>,
+    /// The first entry of an intact log that a later release wrote. Only the fields that this
+    /// release knows were checked.
+    pub first_later_entry: Option<u64>,
     /// The first intact log whose checkpoint the policy does not trust, and why.
     pub untrusted: Option<(u32, TrustError)>,
 }

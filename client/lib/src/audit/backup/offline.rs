@@ -2,7 +2,6 @@
 
 use proofline_proto::{logs, v1};
 use proofline_verifier::{Checkpoint, Policy, TreeHash as _};
-use prost::Message as _;
 
 use super::{
     Backup, BackupCheck, BackupError,
@@ -10,7 +9,7 @@ use super::{
     head::{self, StoredHead, checkpoint_path, signed_checkpoint},
     inventory::{Inventory, InventoryState, scrub},
     pages::PageWalk,
-    signatures::{SignatureChecker, genesis_of},
+    signatures::{SignatureChecker, exact_genesis, genesis_of},
 };
 use crate::ArchiveFinding;
 
@@ -68,6 +67,7 @@ impl Backup {
                         .or(found.untrusted.take());
                     found.checkpoints.insert(0, intact.checkpoint);
                     found.files += intact.files;
+                    found.first_later_entry = intact.first_later.or(found.first_later_entry);
                     end = intact.genesis.predecessor;
                 }
                 Err(CheckFailure::Files(paths)) => {
@@ -92,6 +92,7 @@ struct IntactLog {
     checkpoint: Checkpoint,
     genesis: v1::Genesis,
     files: u64,
+    first_later: Option<u64>,
 }
 
 fn check_log(
@@ -168,7 +169,7 @@ fn check_log(
     if !head::matches_pages(&head, &walk) {
         return Err(bad(head_path));
     }
-    if log == 0 && directory.read(GENESIS)? != Some(genesis.encode_to_vec()) {
+    if log == 0 && directory.read(GENESIS)? != exact_genesis(&head.registrations) {
         return Err(bad(GENESIS.to_owned()));
     }
 
@@ -178,6 +179,7 @@ fn check_log(
         checkpoint,
         genesis,
         files,
+        first_later: walk.checking.first_later,
     })
 }
 

@@ -1,10 +1,12 @@
 //! Verifies signatures and facts against their entries, using the verifier's own functions.
+//!
+//! Of an entry that a later release wrote, the known fields are checked, and the rest is kept.
 
 use std::{iter::Peekable, slice::Iter};
 
 use bytes::Bytes;
 use proofline_proto::{
-    logs,
+    later, logs,
     v1::{self, command::Action, entry_core::Body},
 };
 use proofline_verifier::{
@@ -12,11 +14,17 @@ use proofline_verifier::{
     facts_digest, parse_hash, verify_statement,
 };
 
+/// The numbers of `Entry.core` and `EntryCore.genesis`.
+const ENTRY_CORE: u64 = 1;
+const CORE_GENESIS: u64 = 11;
+
 /// Verifies the signatures and facts of one log, entry by entry.
 #[derive(Clone)]
 pub(super) struct SignatureChecker {
     pub(super) next: u64,
     pub(super) registrations: Vec<v1::IndexedEntry>,
+    /// The first entry of a later release that it has checked.
+    pub(super) first_later: Option<u64>,
     origin: String,
     registry: Registry,
 }
@@ -64,11 +72,18 @@ pub(super) fn genesis_of(registrations: &[v1::IndexedEntry]) -> Option<v1::Genes
     Some(genesis)
 }
 
+/// Returns that genesis as the log has it, with any field that this release does not know.
+pub(super) fn exact_genesis(registrations: &[v1::IndexedEntry]) -> Option<Vec<u8>> {
+    let core = later::field(&registrations.first()?.entry, ENTRY_CORE)?;
+    later::field(core, CORE_GENESIS).map(<[u8]>::to_vec)
+}
+
 impl SignatureChecker {
     pub(super) fn of_log(log: u32) -> Self {
         Self {
             next: logs::first(log),
             registrations: Vec::new(),
+            first_later: None,
             origin: String::new(),
             registry: Registry::begin(&v1::Genesis::default()),
         }
@@ -86,13 +101,15 @@ impl SignatureChecker {
             .map(|()| checking)
     }
 
-    pub(super) fn genesis(&self) -> Option<v1::Genesis> {
-        genesis_of(&self.registrations)
+    pub(super) fn exact_genesis(&self) -> Option<Vec<u8>> {
+        exact_genesis(&self.registrations)
     }
 
     fn register(&mut self, found: v1::IndexedEntry) -> Result<(), String> {
-        let entry = LogEntry::parse_at(&found.entry, EntryIndex(found.index))
-            .map_err(|error| error.to_string())?;
+        let entry = match LogEntry::parse_known_at(&found.entry, EntryIndex(found.index)) {
+            Err(error) if error.is_later_release() => return Ok(()),
+            parsed => parsed.map_err(|error| error.to_string())?,
+        };
         match &entry.body {
             Body::Genesis(genesis) => {
                 (self.origin, self.registry) = (genesis.origin.clone(), Registry::begin(genesis))
@@ -100,7 +117,7 @@ impl SignatureChecker {
             Body::InheritedCollector(collector) => self.registry.inherit(entry.index, collector),
             Body::Command(command) if is_about_keys(command) => self
                 .registry
-                .admit(&entry, command)
+                .admit_known(&entry, command)
                 .map_err(|error| error.to_string())?,
             _ => return Ok(()),
         }
@@ -113,6 +130,9 @@ impl SignatureChecker {
         let index = self.next;
         let core = core_of(entry.clone()).ok_or("it is no entry")?;
         self.next += 1;
+        if self.first_later.is_none() && is_later(&entry, &core) {
+            self.first_later = Some(index);
+        }
 
         if let Some(decision) = core.decision {
             // A duplicate report inherits the findings of the first, and no rule sees its facts.
@@ -172,6 +192,15 @@ impl SignatureChecker {
     }
 }
 
+/// Parses an event only if a quick look finds something unknown.
+fn is_later(entry: &[u8], core: &v1::EntryCore) -> bool {
+    let verdict = core.decision.as_ref().map_or(0, |it| it.verdict);
+    let is_known_event = matches!(core.body, Some(Body::Event(_)))
+        && v1::Verdict::try_from(verdict).is_ok()
+        && !later::has_unknown_field("Entry", entry);
+    !is_known_event && LogEntry::parse(entry).is_err_and(|error| error.is_later_release())
+}
+
 fn is_about_keys(signed: &v1::SignedCommand) -> bool {
     use Action::{
         RegisterCollector, RegisterNode, RegisterOperator, RetireNode, RevokeCollector,
@@ -191,4 +220,38 @@ fn is_about_keys(signed: &v1::SignedCommand) -> bool {
                 | RetireNode(_)
         )
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+
+    /// Field 99 with the value 1, and an empty message as field 98.
+    const FIELD: &[u8] = &[0x98, 0x06, 0x01];
+    const KIND: &[u8] = &[0x92, 0x06, 0x00];
+
+    fn check(checker: &mut SignatureChecker, core: &[&[u8]]) -> Result<(), String> {
+        let entry = v1::Entry {
+            core: core.concat().into(),
+            ..Default::default()
+        };
+        checker.check(
+            entry.encode_to_vec().into(),
+            &mut PageCursor::over(&[], &[]),
+        )
+    }
+
+    #[test]
+    fn later_entries_are_kept_and_their_known_fields_checked() {
+        let mut checker = SignatureChecker::of_log(0);
+        check(&mut checker, &[&[0x5a, 0x03], FIELD]).unwrap();
+        check(&mut checker, &[&[0x08, 0x01], KIND]).unwrap();
+        assert_eq!(checker.first_later, Some(0));
+        assert_eq!(checker.exact_genesis().unwrap(), FIELD);
+
+        let unsigned_event = check(&mut checker, &[&[0x08, 0x02, 0x52, 0x00], FIELD]);
+        assert_eq!(unsigned_event.unwrap_err(), "its batch has no signature");
+    }
 }

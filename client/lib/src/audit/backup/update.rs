@@ -53,6 +53,9 @@ pub struct BackupReport {
     pub set_aside: Vec<PathBuf>,
     /// Why the backup lacks the rows from which its newest log begins, if a node did not give them.
     pub without_state: Option<String>,
+    /// The first new entry that a later release wrote. Its exact bytes are in the backup, but only
+    /// the fields that this release knows were checked.
+    pub first_later_entry: Option<u64>,
     /// The id in its manifest; 0 for a backup in tiles.
     #[doc(hidden)]
     pub backup_id: u64,
@@ -253,8 +256,8 @@ impl Backup {
         })
         .await?;
 
-        if let Some(genesis) = walk.checking.genesis().filter(|_| log == 0) {
-            directory.write(GENESIS, &genesis.encode_to_vec())?;
+        if let Some(genesis) = walk.checking.exact_genesis().filter(|_| log == 0) {
+            directory.write(GENESIS, &genesis)?;
         }
 
         if !StoredHead::read(directory, log)?
@@ -313,6 +316,7 @@ struct LogUpdate<'a> {
     /// Files that this run has verified, and which of them it wrote.
     verified: BTreeMap<String, FileRecord>,
     written: BTreeSet<String>,
+    first_later: Option<u64>,
 }
 
 impl<'a> LogUpdate<'a> {
@@ -339,6 +343,7 @@ impl<'a> LogUpdate<'a> {
             damaged,
             verified: BTreeMap::new(),
             written: BTreeSet::new(),
+            first_later: None,
         })
     }
 
@@ -475,6 +480,7 @@ impl<'a> LogUpdate<'a> {
 
         report.entries += to.size.within_log().0;
         report.fetched_entries += entries.fetched;
+        report.first_later_entry = report.first_later_entry.or(self.first_later);
         report.fetched_signature_bytes += fetched_bytes;
         for (path, record) in &inventory.files {
             report.files += 1;
@@ -570,10 +576,11 @@ impl<'a> LogUpdate<'a> {
         walk.update(&self.client, stored_to, &mut self.damaged, progress)
             .await?;
 
-        if let Some(genesis) = walk.checking.genesis().filter(|_| log == 0) {
+        self.first_later = walk.checking.first_later;
+        if let Some(genesis) = walk.checking.exact_genesis().filter(|_| log == 0) {
             self.store(
                 GENESIS.to_owned(),
-                &genesis.encode_to_vec(),
+                &genesis,
                 run,
                 FileExpectation::when(old_head.is_some()),
             )?;

@@ -261,13 +261,13 @@ impl RegistryReplay {
         let other_tree = || PolicyDerivationError::OtherTree { size: head.size };
         for (position, proven) in entries.iter().enumerate() {
             let index = EntryIndex(proven.index);
+            let through = proven_head(proven, checkpoint)?;
             let entry = LogEntry::parse(&proven.entry)
                 .map_err(|source| PolicyDerivationError::Entry { index, source })?;
             if entry.index != index || index.0 < next {
                 return Err(other_tree());
             }
 
-            let through = proven_head(proven, checkpoint)?;
             match &entry.body {
                 Body::Genesis(genesis) if through.size.0 == 1 => self.begin(genesis)?,
                 _ if position == 0 => return Err(PolicyDerivationError::NoGenesis),

@@ -38,8 +38,9 @@ pub(crate) enum ArchiveError {
     Layout(&'static str),
     /// A member name that evidence files do not use.
     #[error(
-        "the zip file has a member {0:?}, which evidence files do not allow. If it was unpacked \
-         and packed again, ask for the original file"
+        "the zip file has a member {0:?}, which this release does not know. If a later release \
+         wrote the file, upgrade this program. If it was unpacked and packed again, ask for the \
+         original file"
     )]
     Name(String),
     /// A duplicate member.

@@ -25,7 +25,7 @@ pub enum ManifestError {
     #[error("{0} is missing or malformed")]
     Part(&'static str),
     /// A part that this version does not know.
-    #[error("{0:?} is unknown to this version")]
+    #[error("{0:?} is unknown to this version: if a later release wrote it, upgrade this program")]
     Unknown(String),
 }
 

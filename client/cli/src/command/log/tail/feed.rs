@@ -8,10 +8,11 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use indicatif::ProgressBar;
 use proofline_client::{HeldError, ProvenReader, Reason};
-use proofline_ocsf::OcsfEntry;
-use proofline_proto::logs;
+use proofline_ocsf::{OcsfEntry, UnknownEntry};
+use proofline_proto::{logs, v1};
 use proofline_verifier::{
-    Checkpoint, EntryIndex, LogEntry, LogHash, TreeHash as _, TrustError, escape, escape_json,
+    Checkpoint, EntryIndex, LogEntry, LogHash, TreeHash as _, TrustError, Understood, escape,
+    escape_json,
 };
 use proofline_views::{
     Connection, Document as _,
@@ -19,7 +20,7 @@ use proofline_views::{
     error::{call_error, in_one_line},
     report::evidence::FileExport,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     arguments::{FileFormat, TailArguments},
@@ -43,6 +44,8 @@ struct FileExporter<'a> {
     directory: &'a Path,
     files: RotatingFiles,
     next: u64,
+    /// The first entry of a later release that this run has written.
+    first_later: Option<u64>,
     progress: ProgressBar,
 }
 
@@ -87,6 +90,7 @@ pub(super) async fn run(
         directory,
         files,
         next,
+        first_later: None,
         progress: progress::counter("entries"),
     };
 
@@ -107,7 +111,8 @@ pub(super) async fn run(
         ("entries written", export.written.to_string()),
         ("next entry", export.next_index.to_string()),
     ]);
-    Ok(CommandOutput::new(text, export))
+    let exit = feed.first_later.map_or(Exit::Done, |_| Exit::Undecided);
+    Ok(CommandOutput::new(text, export).with_exit(exit))
 }
 
 impl FileExporter<'_> {
@@ -239,25 +244,18 @@ impl FileExporter<'_> {
             })?;
 
             for exact in &run.entries {
-                let entry = LogEntry::parse_at(exact, EntryIndex(self.next));
-                let entry = entry.with_context(|| {
-                    format!("this release cannot read entry {}: upgrade it", self.next)
-                })?;
+                let (documents, understood) =
+                    documents(exact, self.next, trusted.origin.as_str(), self.files.format)
+                        .with_context(|| format!("entry {}", self.next))?;
+                if understood == Understood::InPart && self.first_later.is_none() {
+                    self.first_later = Some(self.next);
+                    self.print(&format!(
+                        "warning: entry {} was written by a later release. The lines of such \
+                         entries have their exact bytes in `raw_data`. Upgrade this program",
+                        self.next
+                    ));
+                }
 
-                let exported = OcsfEntry {
-                    entry: &entry,
-                    leaf: LogHash::leaf(exact),
-                    origin: trusted.origin.as_str(),
-                };
-                let documents = match self.files.format {
-                    FileFormat::Ocsf => exported.events(),
-                    FileFormat::Json => {
-                        let header =
-                            merged(json!({ "schema": DecodedEntry::SCHEMA }), exported.stamp(0));
-                        let body = serde_json::to_value(DecodedEntry::new(exact)?)?;
-                        vec![merged(header, body)]
-                    }
-                };
                 let lines: Vec<_> = documents
                     .iter()
                     .map(|document| format!("{}\n", escape_json(&document.to_string())))
@@ -265,7 +263,7 @@ impl FileExporter<'_> {
 
                 let is_new = self
                     .files
-                    .write(self.next, &exported.leaf.to_string(), &lines)
+                    .write(self.next, &LogHash::leaf(exact).to_string(), &lines)
                     .with_context(directory)?;
                 self.progress.inc(is_new.into());
                 self.next += 1;
@@ -274,6 +272,51 @@ impl FileExporter<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the lines of a proven entry. The first line of one from a later release also has its exact
+/// bytes, so that nothing is lost.
+fn documents(
+    exact: &[u8],
+    index: u64,
+    origin: &str,
+    format: FileFormat,
+) -> Result<(Vec<Value>, Understood)> {
+    let (entry, understood) = match LogEntry::parse_known(exact) {
+        Ok((entry, understood)) => (Some(entry), understood),
+        Err(error) if error.is_later_release() => (None, Understood::InPart),
+        Err(error) => return Err(error.into()),
+    };
+    let core = v1::EntryCore::of_entry(exact)?;
+    ensure!(core.index == index, "it names index {}", core.index);
+
+    let leaf = LogHash::leaf(exact);
+    let unknown = || UnknownEntry {
+        core: &core,
+        leaf,
+        origin,
+    };
+    let known = entry.as_ref().map(|entry| OcsfEntry {
+        entry,
+        leaf,
+        origin,
+    });
+    let mut documents = match format {
+        FileFormat::Ocsf => known.map_or_else(|| vec![unknown().event()], |it| it.events()),
+        FileFormat::Json => {
+            let stamp = known.map_or_else(|| unknown().stamp(), |it| it.stamp(0));
+            let header = merged(json!({ "schema": DecodedEntry::SCHEMA }), stamp);
+            vec![merged(
+                header,
+                serde_json::to_value(DecodedEntry::new(exact)?)?,
+            )]
+        }
+    };
+
+    if let (Understood::InPart, Some(Value::Object(first))) = (understood, documents.first_mut()) {
+        first.insert("raw_data".to_owned(), hex::encode(exact).into());
+    }
+    Ok((documents, understood))
 }
 
 /// Errors worth a retry: nodes return or catch up, witnesses cosign later, trust policies get
@@ -290,4 +333,33 @@ fn is_transient(error: &anyhow::Error) -> bool {
             error.downcast_ref(),
             Some(HeldError::Untrusted(TrustError::QuorumNotMet { .. }))
         )
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+
+    #[test]
+    fn line_of_a_later_entry_has_its_exact_bytes() {
+        let event: &[u8] = &[0x52, 0x00];
+        let with_field: &[u8] = &[0x52, 0x00, 0x98, 0x06, 0x01];
+        let unknown_kind: &[u8] = &[0x92, 0x06, 0x00];
+
+        for format in [FileFormat::Ocsf, FileFormat::Json] {
+            for core in [event, with_field, unknown_kind] {
+                let entry = v1::Entry {
+                    core: core.into(),
+                    ..Default::default()
+                };
+                let exact = entry.encode_to_vec();
+                let (lines, _) = documents(&exact, 0, "ledger", format).unwrap();
+
+                let raw = (core != event).then(|| hex::encode(&exact));
+                assert_eq!(lines[0]["raw_data"], json!(raw));
+                assert_eq!(lines[0]["unmapped"]["entry_index"], "0");
+            }
+        }
+    }
 }

@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use proofline_backup::{Objects, PartRef};
 use proofline_proto::{content::DroppedPayload, logs, v1};
-use proofline_verifier::{DataSubject, LogEntry, TreeSize};
+use proofline_verifier::{DataSubject, EntryError, LogEntry, TreeSize};
 
 use crate::{
     TileArchive, TileArchiveError,
@@ -169,27 +169,18 @@ impl ArchivedEntries {
             .filter(|bundle| bundle.contains(&index))
     }
 
-    /// Passes every entry to `take`, in order.
+    /// Passes every entry to `take`, in order. One of a later release is an error, because it may
+    /// place a hold.
     pub(super) fn for_each(
         &self,
         mut take: impl FnMut(&LogEntry) -> Result<(), TileArchiveError>,
     ) -> Result<(), TileArchiveError> {
-        self.bundles
-            .iter()
-            .try_for_each(|bundle| self.parse(bundle)?.iter().try_for_each(&mut take))
-    }
-
-    fn parse(&self, bundle: &Range<u64>) -> Result<Vec<LogEntry>, TileArchiveError> {
-        let parse = |(index, exact): (u64, Bytes)| {
-            LogEntry::parse(&exact).map_err(|_| TileArchiveError::Differs {
-                file: format!("the bundle of entry {index}"),
-            })
-        };
-        bundle
-            .clone()
-            .zip(self.source.read(bundle)?)
-            .map(parse)
-            .collect()
+        for bundle in &self.bundles {
+            for (index, exact) in bundle.clone().zip(self.source.read(bundle)?) {
+                take(&LogEntry::parse(&exact).map_err(|error| unreadable(index, error))?)?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn payloads(
@@ -198,8 +189,13 @@ impl ArchivedEntries {
     ) -> Result<Vec<CommittedPayload>, TileArchiveError> {
         let mut payloads = Vec::new();
 
-        for entry in self.parse(bundle)? {
-            let index = entry.index.0;
+        for (index, exact) in bundle.clone().zip(self.source.read(bundle)?) {
+            let entry = match LogEntry::parse_known(&exact) {
+                Ok((entry, _)) => entry,
+                // It is of an unknown kind, and so no event.
+                Err(error) if error.is_later_release() => continue,
+                Err(error) => return Err(unreadable(index, error)),
+            };
             let Some(event) = &entry.event.map(Arc::new) else {
                 continue;
             };
@@ -238,6 +234,19 @@ impl ArchivedEntries {
         Ok(cache.payloads.iter().find(|payload| {
             payload.index == wanted.index && payload.commitment.digest == wanted.digest
         }))
+    }
+}
+
+fn unreadable(index: u64, error: EntryError) -> TileArchiveError {
+    if error.is_later_release() {
+        TileArchiveError::File {
+            path: format!("entry {index}").into(),
+            source: io::Error::other(error),
+        }
+    } else {
+        TileArchiveError::Differs {
+            file: format!("the bundle of entry {index}"),
+        }
     }
 }
 

@@ -38,7 +38,7 @@ impl PayloadRun<'_> {
         tenant: Option<&str>,
         payloads: &[v1::PayloadRef],
     ) -> Result<Vec<Fate>> {
-        let of_lost_entry = if self.destroys_lost {
+        let of_lost_entry = if self.destroys_lost && self.history().await?.is_some() {
             Fate::Destroyed
         } else {
             Fate::Lost
@@ -77,11 +77,16 @@ impl PayloadRun<'_> {
         Ok(fates)
     }
 
-    pub(super) async fn judge(&self, payload: &CommittedPayload, claim: NodeClaim) -> Result<Fate> {
+    /// Returns `None` unless every entry was read and understood.
+    async fn history(&self) -> Result<Option<&PayloadHistory>> {
         let reading = || async {
             self.defer_unreadable(PayloadHistory::read(&self.entries).map_err(Into::into))
         };
-        let Some(history) = self.history.get_or_try_init(reading).await? else {
+        Ok(self.history.get_or_try_init(reading).await?.as_ref())
+    }
+
+    pub(super) async fn judge(&self, payload: &CommittedPayload, claim: NodeClaim) -> Result<Fate> {
+        let Some(history) = self.history().await? else {
             return Ok(Fate::Unconfirmed);
         };
         if history.is_erased(payload) {

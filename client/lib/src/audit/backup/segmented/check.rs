@@ -2,11 +2,13 @@
 
 use proofline_backup::{BackedUpLog, GENESIS, Manifest, Manifests, Objects, Segment};
 use proofline_proto::{logs, v1};
-use proofline_verifier::{Checkpoint, LogEntry, Policy, TreeHash as _};
-use prost::Message as _;
+use proofline_verifier::{Checkpoint, Policy, TreeHash as _};
 
 use super::LogChecker;
-use crate::{BackupCheck, BackupError, audit::backup::head::signed_checkpoint};
+use crate::{
+    BackupCheck, BackupError,
+    audit::backup::{head::signed_checkpoint, signatures::exact_genesis},
+};
 
 /// See [`crate::Backup::check`].
 pub(in crate::audit::backup) fn check(
@@ -31,9 +33,12 @@ pub(in crate::audit::backup) fn check(
     if logs.len() <= known.unwrap_or(0) as usize && faults.is_empty() {
         faults.push(Manifest::name(manifests.last_run + 1));
     }
-    if let Some(genesis) = genesis {
+    if let Some(genesis) = logs
+        .first()
+        .and_then(|it| exact_genesis(&it.head.registrations))
+    {
         let stored = objects.get(GENESIS).map_err(BackupError::storage)?;
-        let is_wrong = stored.is_none_or(|stored| stored != genesis.encode_to_vec());
+        let is_wrong = stored.is_none_or(|stored| stored != genesis);
         faults.extend(is_wrong.then(|| GENESIS.to_owned()));
     }
 
@@ -45,14 +50,21 @@ pub(in crate::audit::backup) fn check(
             continue;
         };
 
-        let (wrong, last_entry) =
-            wrong_objects(objects, stored, (&checkpoint, *run), &mut progress)?;
+        let mut checker = LogChecker::of_log(log);
+        let (wrong, last_entry) = wrong_objects(
+            objects,
+            stored,
+            (&checkpoint, *run),
+            &mut checker,
+            &mut progress,
+        )?;
         if wrong.is_empty() {
             let note = &stored.head.checkpoint;
             let untrusted = policy.and_then(|policy| policy.verify_checkpoint(note).err());
             found.untrusted = found.untrusted.or(untrusted.map(|error| (log, error)));
             found.files += stored.parts().count() as u64;
             found.checkpoints.push(checkpoint);
+            found.first_later_entry = found.first_later_entry.or(checker.signatures.first_later);
             found.last_committed_unix_ns = last_entry.map(|entry| entry.committed_unix_ns);
         }
         faults.extend(wrong);
@@ -85,9 +97,9 @@ fn wrong_objects(
     objects: &dyn Objects,
     stored: &BackedUpLog,
     (checkpoint, run): (&Checkpoint, u64),
+    checker: &mut LogChecker,
     progress: &mut impl FnMut(u64, u64),
-) -> Result<(Vec<String>, Option<LogEntry>), BackupError> {
-    let mut checker = LogChecker::of_log(logs::log_of(checkpoint.size.0));
+) -> Result<(Vec<String>, Option<v1::EntryCore>), BackupError> {
     let mut wrong = Vec::new();
     let mut last_entry = None;
 
@@ -98,7 +110,7 @@ fn wrong_objects(
             last_entry = it
                 .entries
                 .last()
-                .and_then(|entry| LogEntry::parse(entry).ok());
+                .and_then(|entry| v1::EntryCore::of_entry(entry.clone()).ok());
             !wrong.is_empty() || checker.take(&it).ok() == Some(part.first..part.next)
         });
         wrong.extend((!is_right).then(|| part.name.clone()));

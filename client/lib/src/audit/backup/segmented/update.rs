@@ -20,7 +20,7 @@ use crate::{
     Backup, BackupError, BackupReport, BackupUpdateError, Client, TileArchiveError,
     audit::backup::{
         head::{self, authentic_checkpoint},
-        signatures::SignatureChecker,
+        signatures::{SignatureChecker, exact_genesis},
         unreadable::UnreadableObjects,
         update::{fetch_last_checkpoint, is_last},
     },
@@ -219,6 +219,8 @@ impl Run<'_> {
             progress(logs::within(range.end));
         }
         checker.check_root(to.head())?;
+        let first_later = &mut self.report.first_later_entry;
+        *first_later = first_later.or(checker.signatures.first_later);
 
         // An ended log needs no server once the backup has its last checkpoint.
         if stored.head.checkpoint != note {
@@ -341,12 +343,12 @@ impl Run<'_> {
     /// Writes the genesis file if it is missing or wrong, and the manifest.
     fn finish(&mut self, manifest: &Manifest) -> Result<(), BackupError> {
         let objects = self.objects;
-        let genesis = manifest.logs.first().and_then(BackedUpLog::genesis);
+        let first = manifest.logs.first();
+        let genesis = first.and_then(|log| exact_genesis(&log.head.registrations));
         let genesis = genesis.ok_or_else(|| BackupError::Wrong {
             index: 0,
             problem: "it is not a genesis".to_owned(),
         })?;
-        let genesis = genesis.encode_to_vec();
 
         let stored = self.unreadable.attempt(GENESIS, || objects.get(GENESIS));
         if stored == Some(None) {
