@@ -155,6 +155,14 @@ simulation: setup #+ simulate the replicated core with 100 seeds
 months: build-tests #+ compare packs, commands and the console with the truth of 200 random months
 	PROOFLINE_FULL_TESTS=1 PROPTEST_CASES=50 cargo test --workspace --test kit -- audit::months::every_view
 
+year: setup #+ upgrade a ledger of release 0.5.0, and compare it with the truth in each month of a year (FROM=DIRECTORY has the release)
+	$(if $(FROM),,.ci/releases.sh $(CACHE)/releases)
+	cargo build $(PROGRAMS)
+	PROOFLINE_CACHE=$(CACHE) cluster/e2e/year/run.sh $(CARGO_TARGET_DIR)/debug year.py $(or $(FROM),$(CACHE)/releases)
+
+later-release: build #+ show the collectors, the backup, the feed and a replay entries with an invented field and an invented kind
+	PROOFLINE_CACHE=$(CACHE) cluster/e2e/year/run.sh $(CARGO_TARGET_DIR)/debug later.py
+
 demo-names: build-e2e #+ type each name of the demo's pages and tables back, and find its call
 	cargo test --workspace --test server -- demo_console::acceptance::
 

@@ -318,8 +318,17 @@ groups:
           summary: >-
             {{ $labels.cluster }}: the certificate of the relay {{ $labels.instance }} for {{ $labels.tenant }}
             {{ if gt $value 0.0 }}ends in {{ $value | humanizeDuration }}{{ else }}has ended{{ end }}
-          description: Renew it with `proofline ca renew`, and the relay fetches it. If it has ended, replace its file by hand.
+          description: Renew it with `proofline ca renew`, and the relay fetches it.
           runbook: docs/operating/rotate-keys.md#rotate-certificates
+
+      - alert: ProoflineClientsAtRisk
+        expr: max by (cluster) (proofline_health_problem{kind="clients_at_risk"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: a client is shut out by its certificate, or soon will be"
+          description: Run `proofline cluster status`, which names each client and its remedy.
+          runbook: docs/operating/monitor.md#clients
 
       - alert: ProoflineDiskLow
         expr: proofline_disk_free_bytes < proofline_disk_size_bytes / 10 or proofline_disk_free_bytes < 2 * 1024^3

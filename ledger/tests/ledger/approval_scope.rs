@@ -6,7 +6,7 @@ use proofline_ledger::{
 };
 use proofline_proto::v1::{self, Environment, Verdict, command::Action, event::Body};
 
-use crate::{deciding::activate, succession, world::*};
+use crate::{completeness::commitment, deciding::activate, succession, world::*};
 
 const PACKS: &str = concat!(
     include_str!("../../../client/rules/proofline.cedar"),

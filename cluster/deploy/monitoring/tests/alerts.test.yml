@@ -97,6 +97,7 @@ tests:
       - {series: 'proofline_health_problem{cluster="step", kind="clock_step"}', values: 1x20}
       - {series: 'proofline_health_problem{cluster="ahead", kind="time_ahead"}', values: 1x20}
       - {series: 'proofline_health_problem{cluster="paused", kind="retention_paused"}', values: 1x20}
+      - {series: 'proofline_health_problem{cluster="idle", kind="clients_at_risk"}', values: 1x20}
       - {series: 'proofline_health_problem{cluster="damaged", kind="payloads_damaged"}', values: 1x20}
       - {series: 'proofline_health_problem{cluster="repaired", kind="payloads_damaged"}', values: 1 1 0x18}
       - {series: 'proofline_relay_damaged_records_total{cluster="relay"}', values: 2x20}
@@ -107,6 +108,7 @@ tests:
           - {labels: '{alertname="ProoflineTimeIsWrong", cluster="step"}', value: 1}
           - {labels: '{alertname="ProoflineTimeIsWrong", cluster="ahead"}', value: 1}
           - {labels: '{alertname="ProoflineRetentionPaused", cluster="paused"}', value: 1}
+          - {labels: '{alertname="ProoflineClientsAtRisk", cluster="idle"}', value: 1}
           - {labels: '{alertname="ProoflinePayloadsDamaged", cluster="damaged"}', value: 1}
           - {labels: '{alertname="ProoflineRelayRecordsDamaged", cluster="relay"}', value: 1}
 

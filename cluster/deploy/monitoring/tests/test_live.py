@@ -22,6 +22,7 @@ NO_SPARE_KEYS = {"ProoflineNoSpareAdministrator", "ProoflineNoSpareRegistrar"}
 # No trouble causes these. They have only their unit tests.
 NOT_DRILLED = {
     "ProoflineAttestationsFail",
+    "ProoflineClientsAtRisk",
     "ProoflineEndedLogLacksCopies",
     "ProoflineEventsLost",
     "ProoflinePayloadsDamaged",

@@ -4,7 +4,7 @@
 //! That version changes how events are judged, and no format. So only a replay and new audit packs
 //! may need a later release.
 
-use std::fs;
+use std::{fs, process::Command};
 
 use proofline_cluster::{Binaries, Plan, PlannedRelay, RelaySettings, Tls};
 use proofline_kit::eventually;
@@ -70,6 +70,7 @@ async fn released_programs_work_on_apply_version_6() {
     assert_backup_works(&mixed);
     assert_feed_works(&mixed);
     assert_verifier_works(&mixed);
+    assert_release_sees_approvals_end_at_a_loss(&mut mixed).await;
 
     let status = mixed.done(&today("proofline"), "cluster status");
     assert_eq!(status["status"]["apply_version"], APPLY_VERSION);
@@ -77,7 +78,8 @@ async fn released_programs_work_on_apply_version_6() {
 }
 
 /// Writes, with today's programs, what the release must then read. Each feature of apply version 6
-/// belongs here, before the log's end, and in the session `work` if it can.
+/// belongs here, before the log's end, and in the session `work` if it can. Only a loss comes last,
+/// because no export across it is complete.
 async fn write_history(mixed: &Mixed) {
     let run = |line: &str| mixed.done(&today("proofline"), line);
     let maps = [
@@ -263,4 +265,45 @@ fn assert_verifier_works(mixed: &Mixed) {
 
     run_released(mixed, "audit --from 0 --out pack.zip");
     verify("pack.zip");
+}
+
+/// Restores the release's backup, which has an approval that no call has used.
+async fn assert_release_sees_approvals_end_at_a_loss(mixed: &mut Mixed) {
+    let count_holding = |mixed: &Mixed| {
+        let listed = run_released(mixed, "approval list --all");
+        let now = proofline_proto::clock::now_unix_ns();
+        let expiries = listed["approvals"].as_array().unwrap().iter();
+        expiries
+            .filter_map(|approval| approval["expires_unix_ns"].as_str()?.parse::<u64>().ok())
+            .filter(|expiry| *expiry > now)
+            .count()
+    };
+    assert!(count_holding(mixed) > 0);
+
+    mixed.cluster.stop_all().await.unwrap();
+    let (node, _) = mixed.cluster.add_node().unwrap();
+    let root = mixed.cluster.plan.root.clone();
+    let recover = |step: &str| {
+        let line = format!("recover {step} --config {}.toml", node.name);
+        let mut program = Command::new(today("proofline-node"));
+        succeed(program.args(line.split(' ')).current_dir(&root));
+    };
+    recover("plan --backup ../backup --reason flood --out plan");
+    run_released(
+        mixed,
+        &format!("log sign cluster/plan/order --yes {REGISTRARS}"),
+    );
+    mixed.cluster.plan.new_peer_root(&node).unwrap();
+    recover("begin --plan plan");
+    mixed.cluster.start_all().await.unwrap();
+    mixed.cluster.plan.add_client("admin").unwrap();
+
+    run_released(mixed, "cluster trust-policy --out restored.policy");
+    fs::copy(
+        mixed.release.path("restored.policy"),
+        mixed.cluster.plan.policy(),
+    )
+    .unwrap();
+    assert_eq!(count_holding(mixed), 0);
+    run_released(mixed, "backup backup");
 }

@@ -243,7 +243,7 @@ async fn status_warns_until_a_renewal_can_be_fetched() {
     let kit = Kit::start();
     let (old, new) = (Holder::admit(&kit, "old", 5), Holder::admit(&kit, "new", 5));
     let (old, new) = (old.await, new.await);
-    assert_eq!(new.row()["last_call_unix_ns"], "0");
+    assert_eq!(new.row().get("last_call_unix_ns"), None);
 
     let members = "/proofline.v1.Cluster/ListMembers";
     call(old.channel(), members).await.unwrap();
