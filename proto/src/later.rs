@@ -134,8 +134,7 @@ mod tests {
     fn is_later(parts: &[&[u8]]) -> bool {
         let bytes = parts.concat();
         let canonical = v1::EntryCore::decode(&bytes[..]).unwrap().encode_to_vec();
-        assert!(has_unknown_field("EntryCore", &bytes));
-        only_adds_fields("EntryCore", &bytes, &canonical)
+        has_unknown_field("EntryCore", &bytes) && only_adds_fields("EntryCore", &bytes, &canonical)
     }
 
     #[test]

@@ -18,7 +18,6 @@ from pathlib import Path
 import grpc
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from machines import NEW, TOOLS
-
 from proofline.collector._profile import read_seed
 from proofline.v1 import api_pb2 as api
 from proofline.v1.entry_pb2 import Entry, EntryCore
@@ -248,11 +247,13 @@ def check_readers(node):
     run(f"log show {index}", 4, LATER)
     run(f"log show {index} --output json", 4, "LATER_RELEASE")
     run(f"evidence prove --index {index} --out entry.tlog-proof", 4, LATER)
+    run("rules simulate proofline --from 0", 4, LATER)
     run("cluster trust-policy --out derived.txt", 4, LATER)
 
     node.forges = True
     run(f"log show {index}", 3, "NOT IN THE LOG")
     run("evidence replay", 3, "PROVEN WRONG")
+    run("rules simulate proofline --from 0", 3, "NOT IN THE LOG")
     run("cluster backup forged", 3)
     run("log tail --once --out forged-feed", 3)
     for language in ("go", "python"):

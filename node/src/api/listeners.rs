@@ -23,6 +23,7 @@ use crate::{
         open_files,
         tls::{ConnectionLimiter, Security, incoming},
     },
+    storage::client_table::ClientTable,
 };
 
 /// Concurrent calls on one client connection.
@@ -75,17 +76,20 @@ pub fn serve_clients(
     let refuse_stale = middleware::from_fn(move |request, next| {
         stale_log::refuse(state.view().log(), request, next)
     });
-    let table = api.client_table.clone();
-    let record = middleware::from_fn(move |request, next| {
-        client_calls::record(table.clone(), request, next)
-    });
+    let table = Some(api.client_table.clone());
     let routes = api
         .public()
         .add_service(health_service)
         .into_axum_router()
-        .layer(refuse_stale)
-        .layer(record);
-    let serving = serve_public(socket, security, routes.into(), connections, shutdown)?;
+        .layer(refuse_stale);
+    let serving = serve_public(
+        socket,
+        security,
+        routes.into(),
+        table,
+        connections,
+        shutdown,
+    )?;
 
     Ok(async move {
         // tonic-health starts out as SERVING, whether or not this node is ready.
@@ -105,6 +109,7 @@ pub(crate) fn serve_public(
     socket: TcpListener,
     security: Security,
     routes: Routes,
+    table: Option<ClientTable>,
     connections: usize,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send, NodeError> {
@@ -126,13 +131,15 @@ pub(crate) fn serve_public(
             next,
         )
     });
+    let admit =
+        middleware::from_fn(move |request, next| client_calls::admit(table.clone(), request, next));
     let bounded = routes
         .add_service(reflection().build_v1()?)
         .add_service(reflection().build_v1alpha()?)
         .prepare()
         .into_axum_router()
         .layer(limits)
-        .layer(middleware::from_fn(client_calls::refuse_expired));
+        .layer(admit);
 
     let server = Server::builder()
         .max_concurrent_streams(STREAMS_PER_CONNECTION)

@@ -167,6 +167,7 @@ pub async fn run(
         socket,
         client_security,
         router.services(),
+        None,
         connections,
         shutdown.clone(),
     )?;

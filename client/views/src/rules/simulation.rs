@@ -10,7 +10,7 @@ use proofline_ledger::{
     limits::RECENT_EVENTS_MAX,
 };
 use proofline_proto::v1;
-use proofline_verifier::{EntryIndex, VerifiedCheckpoint};
+use proofline_verifier::{EntryIndex, LogEntry, VerifiedCheckpoint};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -125,11 +125,16 @@ pub(super) async fn read_log(
         progress(read, total);
 
         for (index, entry) in (run.first.0..).zip(run.entries) {
-            // It would look like a divergence.
-            if let Err(error) = proofline_verifier::LogEntry::parse(&entry)
+            // It would look like a divergence. Its proof shows that it is no forgery.
+            if let Err(error) = LogEntry::parse(&entry)
                 && error.is_later_release()
             {
-                return Err(error).with_context(|| format!("entry {index} cannot be judged"));
+                let policy = connection.policy()?;
+                let proving = connection
+                    .client
+                    .prove(&policy, EntryIndex(index), entry.into());
+                proving.await?;
+                return Err(error.into());
             }
 
             match push(entry) {

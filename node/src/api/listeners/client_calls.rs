@@ -16,21 +16,22 @@ use crate::{
 const GET_CERTIFICATES: &str = "/proofline.v1.Control/GetCertificates";
 const GET_RULES: &str = "/proofline.v1.Control/GetRules";
 
-pub(super) async fn record(table: ClientTable, request: Request, next: Next) -> Response {
+/// The server of an ended log has no table.
+pub(super) async fn admit(table: Option<ClientTable>, request: Request, next: Next) -> Response {
     let caller = request.extensions().get::<Caller>();
-    if let Some(certificate) = caller.and_then(|caller| caller.certificate.as_deref()) {
+    let path = request.uri().path();
+
+    if let Some(table) = table
+        && let Some(certificate) = caller.and_then(|caller| caller.certificate.as_deref())
+    {
         let user_agent = request.headers().get(USER_AGENT);
         let mut call = client_call(certificate, user_agent.and_then(|it| it.to_str().ok()));
-        call.reads_rules = request.uri().path() == GET_RULES;
+        call.reads_rules = path == GET_RULES;
         table.merge(call);
     }
-    next.run(request).await
-}
 
-pub(super) async fn refuse_expired(request: Request, next: Next) -> Response {
-    let caller = request.extensions().get::<Caller>();
     match caller.and_then(Caller::expired_certificate) {
-        Some(certificate) if request.uri().path() != GET_CERTIFICATES => {
+        Some(certificate) if path != GET_CERTIFICATES => {
             certificate_expired(certificate, "can only fetch its renewal")
                 .into_http::<axum::body::Body>()
                 .into_response()
