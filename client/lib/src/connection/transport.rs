@@ -189,12 +189,11 @@ pub(crate) fn channel(
             let connect = move |uri| {
                 let connect_timeout = Arc::clone(&connect_timeout);
                 let (settings, files) = (settings.clone(), files.clone());
-                async move {
-                    connect_timeout
-                        .wait(renew_if_expired(&settings, &files))
-                        .await?;
-                    connect_timeout.wait(connect_tls(uri, files)).await
-                }
+                let connecting = async move {
+                    Box::pin(renew_if_expired(&settings, &files)).await?;
+                    connect_tls(uri, files).await
+                };
+                async move { connect_timeout.wait(connecting).await }
             };
             Ok(renewing.connect_with_connector_lazy(service_fn(connect)))
         }
