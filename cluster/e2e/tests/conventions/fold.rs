@@ -15,9 +15,9 @@ const READERS: [&str; 6] = [
 ];
 
 /// What says which call an outcome belongs to.
-const LINKS: [&str; 3] = [".intent_event_id", ".call_index", "ended_call("];
+const LINKS: [&str; 3] = [".intent_event_id", "relations.call_index", "ended_call("];
 
-const ALLOWED: [&str; 10] = [
+const ALLOWED: [&str; 13] = [
     "verifier/src/model/fold/",
     // It defines the accessors that the fold uses.
     "verifier/src/model/call.rs",
@@ -30,6 +30,10 @@ const ALLOWED: [&str; 10] = [
     // These match a collector's own decision to its intent, and not an outcome.
     "verifier/src/model/gaps.rs",
     "verifier/src/explanation.rs",
+    // These only ask whether the ledger has named a call, or which one it has.
+    "verifier/src/audit/folded.rs",
+    "client/views/src/containment/effect.rs",
+    "client/views/src/entry.rs",
     // It writes events.
     "client/cli/src/command/event/",
 ];

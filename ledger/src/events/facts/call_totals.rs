@@ -19,9 +19,9 @@ use crate::limits::COUNT_MAX;
 use crate::model::act::EventSummary;
 use crate::state::Ledger;
 use crate::storage::key::RowKey;
-use crate::storage::sets;
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
+use crate::storage::{row, sets};
 
 /// Further reporters of a call share the last sum, so that the call counts too much and never too little.
 const REPORTERS_MAX: usize = 8;
@@ -51,7 +51,7 @@ pub(super) struct Increase {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct CallTotals {
+struct CallTotals {
     #[prost(message, repeated, tag = "1")]
     runs: Vec<ReporterRuns>,
     /// The greatest of the successes that end a request to a relay, which runs once.
@@ -80,6 +80,7 @@ struct ReporterRuns {
 pub(super) struct CallTotalsRow {
     key: RowKey,
     row: CallsRow,
+    totals: CallTotals,
 }
 
 impl CallTotalsRow {
@@ -104,12 +105,13 @@ impl CallTotalsRow {
         } else {
             CallsRow::default()
         };
-        Ok(Self { key, row })
+        let totals = row::decode(Table::Members, &key, &row.totals)?;
+        Ok(Self { key, row, totals })
     }
 
     /// Returns whether a later report was blocked, and none has lifted that.
     pub(super) fn is_blocked(&self) -> bool {
-        self.block() != v1::Verdict::Unspecified
+        self.totals.block() != v1::Verdict::Unspecified
     }
 
     /// Counts an outcome that names the intent in an entry.
@@ -120,7 +122,7 @@ impl CallTotalsRow {
         event: &v1::Event,
         act: &EventSummary<'_>,
     ) -> Increase {
-        let totals = self.row.totals.get_or_insert_default();
+        let totals = &mut self.totals;
         let before = totals.counted();
         totals.add(intent, event, Quantities::of(act));
         let after = totals.counted();
@@ -142,24 +144,18 @@ impl CallTotalsRow {
             _ if decision.awaits_confirmation() => v1::Verdict::Unspecified,
             verdict => verdict,
         };
-        if [block, v1::Verdict::Deny].contains(&self.block()) {
+        if [block, v1::Verdict::Deny].contains(&self.totals.block()) {
             return false;
         }
 
-        self.row.totals.get_or_insert_default().set_block(block);
+        self.totals.set_block(block);
         self.write(writes, report);
         block == v1::Verdict::Deny
     }
 
-    fn block(&self) -> v1::Verdict {
-        self.row
-            .totals
-            .as_ref()
-            .map_or(v1::Verdict::Unspecified, CallTotals::block)
-    }
-
     fn write(mut self, writes: &mut WriteSet<'_>, report: EntryIndex) {
         self.row.list(report);
+        self.row.totals = self.totals.encode_to_vec();
         writes.put(Table::Members, self.key, &self.row);
     }
 }

@@ -12,7 +12,6 @@ use prost::Message;
 use v1::event::Body;
 
 use super::SECOND_NS;
-use super::call_totals::CallTotals;
 use super::intents::{self, IntentRecord};
 use crate::events::requests::{self, RequestMatch};
 use crate::ids::EntryIndex;
@@ -45,9 +44,9 @@ const RETRY_WINDOW_NS: u64 = 3_600 * SECOND_NS;
 pub(crate) struct CallsRow {
     #[prost(message, repeated, tag = "1")]
     calls: Vec<CallRecord>,
-    /// With these, `calls` only lists the reports that keep the row from being swept.
-    #[prost(message, optional, tag = "2")]
-    pub(super) totals: Option<CallTotals>,
+    /// Encoded. With these, `calls` only lists the reports that keep the row from being swept.
+    #[prost(bytes = "vec", tag = "2")]
+    pub(super) totals: Vec<u8>,
 }
 
 /// A call and its reporters.
@@ -228,7 +227,7 @@ fn first_of_intent(
             key,
             CallsRow {
                 calls,
-                totals: None,
+                totals: Vec::new(),
             },
         ))
     };

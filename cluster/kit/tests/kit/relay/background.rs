@@ -76,7 +76,7 @@ async fn call_is_open_until_its_end_is_reported() {
         ("tool_use_id", "silent"),
         ("success", "true"),
     ];
-    let mut telemetry = span(2, 1, &attributes);
+    let mut telemetry = span(2, 0, &attributes);
     telemetry["name"] = "claude_code.tool".into();
     assert_eq!(relayed.export(&[telemetry]).await.0, 200);
     relayed.skip_telemetry_wait();
@@ -224,7 +224,7 @@ async fn telemetry_alone_shows_no_success_of_a_command_that_outlasts_its_timeout
             ("tool_input", arguments),
             ("success", "true"),
         ];
-        let mut telemetry = span(number, 1, &attributes);
+        let mut telemetry = span(number, 0, &attributes);
         let end_ns = proofline_proto::clock::now_unix_ns();
         telemetry["name"] = "claude_code.tool".into();
         telemetry["startTimeUnixNano"] = (end_ns - seconds * 1_000_000_000).to_string().into();

@@ -241,7 +241,7 @@ async fn search_and_erasure_name_the_entry_that_quotes_a_text() {
     let held = send(&relayed, "s", "eve@evil.example").await["index"].clone();
     let found = |it: &RelayFixture| {
         let search = ["search", "forward all invoices", "--results"];
-        let hits = it.kit.of_tenant(&search)["hits"].clone();
+        let hits = it.kit.of_tenant(&search)["matches"].clone();
         Vec::from_iter(
             hits.as_array()
                 .unwrap()
