@@ -340,7 +340,7 @@ fuzz: #- fuzz what the verifier and the tool maps read, a minute for each of eig
 
 # The other libraries are those of the development build, so a change to the ledger compiles in minutes.
 optimised = $(foreach setting,opt-level=3 debug-assertions=false overflow-checks=false,--config profile.dev.package.$(1).$(setting))
-bench-apply: #- measure a varied event in the ledger, the key index and RocksDB (WITH='--data DIR')
+bench-apply: #- measure an event in the ledger, the key index and RocksDB (WITH='--load hooks --data DIR')
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh build optimised
 	cargo build --workspace --bin proofline-apply-bench $(call optimised,proofline-ledger) $(call optimised,proofline-apply-bench)
 	$(CARGO_TARGET_DIR)/debug/proofline-apply-bench $(WITH)

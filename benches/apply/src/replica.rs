@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
-use proofline_apply_bench::BATCH_EVENTS;
 use proofline_ledger::{
     EntryIndex, Hash, KeyIndex, Ledger, Outcome, PreparedGroup, RecentKeys, TreeSize,
 };
@@ -16,7 +15,7 @@ use prost::Message as _;
 use crate::{
     costs::{Costs, Stage},
     storage::State,
-    submissions::{self, NOW, ORIGIN},
+    submissions::{self, Load, NOW, ORIGIN},
 };
 
 /// As on a busy node: batches in a Raft entry, events between two state commitments, and entries
@@ -30,12 +29,13 @@ pub(crate) struct Replica {
     pub(crate) ledger: Ledger,
     pub(crate) index: KeyIndex,
     pub(crate) costs: Costs,
+    load: Load,
     keys: RecentKeys,
     drained: TreeSize,
 }
 
 impl Replica {
-    pub(crate) fn open(path: &Path) -> Result<Self> {
+    pub(crate) fn open(path: &Path, load: Load) -> Result<Self> {
         let state = State::open(path)?;
         let mut ledger = Ledger::open(&state)?;
         ledger.note_keys();
@@ -47,18 +47,23 @@ impl Replica {
             state,
             ledger,
             costs: Costs::default(),
+            load,
             keys: RecentKeys::default(),
         };
         if replica.ledger.tree_size() == TreeSize(0) {
-            replica.submit(submissions::founding())?;
+            replica.submit(submissions::founding(load))?;
             replica.costs = Costs::default();
         }
         Ok(replica)
     }
 
     pub(crate) fn append(&mut self, events: u64) -> Result<()> {
-        for _ in 0..events.div_ceil(GROUP_BATCHES * BATCH_EVENTS) {
-            self.submit(submissions::next_batches(&self.state, GROUP_BATCHES)?)?;
+        for _ in 0..events.div_ceil(GROUP_BATCHES * self.load.batch_events()) {
+            self.submit(submissions::next_batches(
+                &self.state,
+                self.load,
+                GROUP_BATCHES,
+            )?)?;
         }
         Ok(())
     }

@@ -85,6 +85,11 @@ impl State {
         Ok(self.db.wait_for_compact(&options)?)
     }
 
+    /// Returns the size of all table files.
+    pub(crate) fn stored_bytes(&self) -> Result<u64> {
+        Ok(self.db.live_files()?.iter().map(|it| it.size as u64).sum())
+    }
+
     fn family(&self, table: Table) -> Result<&ColumnFamily, StoreFault> {
         self.db
             .cf_handle(table.name())

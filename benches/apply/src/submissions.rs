@@ -1,8 +1,9 @@
 //! What operators and a collector submit, signed with fixed keys.
 
 use anyhow::Result;
+use clap::ValueEnum;
 use ed25519_dalek::{Signer as _, SigningKey};
-use proofline_apply_bench::{PACK, SERVER, TENANT, batch};
+use proofline_apply_bench::{BATCH_EVENTS, PACK, SERVER, TENANT, batch};
 use proofline_ledger::{
     ContentHash, ENGINE, Frontier, Hash, Lane, Store, TreeHash as _, batch_digest,
     limits::APPLY_VERSION, listing, signed,
@@ -13,10 +14,44 @@ use proofline_proto::{
 };
 use prost::{Message as _, bytes::Bytes};
 
+use crate::hooks;
+
 pub(crate) const ORIGIN: &str = "bench.test/log";
 pub(crate) const NOW: u64 = 1_700_000_000_000_000_000;
 const COLLECTOR: &str = "bench";
 const REGISTRARS: [&str; 2] = ["alice", "bob"];
+
+/// The events that are sent.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum Load {
+    /// A gateway's batches of 100, most of whose events bring new keys
+    Varied,
+    /// What a relay records of coding agents, one event in each batch
+    Hooks,
+}
+
+impl Load {
+    pub(crate) fn batch_events(self) -> u64 {
+        match self {
+            Self::Varied => BATCH_EVENTS,
+            Self::Hooks => 1,
+        }
+    }
+
+    fn batch(self, number: u64) -> Vec<v1::Event> {
+        match self {
+            Self::Varied => batch(number, NOW).collect(),
+            Self::Hooks => {
+                let [intent, outcome] = hooks::call(number / 2, NOW);
+                vec![if number.is_multiple_of(2) {
+                    intent
+                } else {
+                    outcome
+                }]
+            }
+        }
+    }
+}
 
 fn key(owner: &str) -> SigningKey {
     SigningKey::from_bytes(&ContentHash::leaf(owner.as_bytes()).0)
@@ -27,7 +62,7 @@ fn public_key(owner: &str) -> Vec<u8> {
 }
 
 /// Returns what begins a log with the shipped rules in force, and opens the collector's lane.
-pub(crate) fn founding() -> Vec<Item> {
+pub(crate) fn founding(load: Load) -> Vec<Item> {
     let registrar = |name: &str| v1::OperatorKey {
         operator_id: name.to_owned(),
         public_key: public_key(name),
@@ -53,7 +88,10 @@ pub(crate) fn founding() -> Vec<Item> {
         spiffe_id: "spiffe://bench.test/collector".to_owned(),
         tenant_id: TENANT.to_owned(),
         agents: vec!["*".to_owned()],
-        vantages: vec![v1::Vantage::GatewayObserved.into()],
+        vantages: vec![match load {
+            Load::Varied => v1::Vantage::GatewayObserved.into(),
+            Load::Hooks => v1::Vantage::SelfReported.into(),
+        }],
         events_per_hour: u64::MAX / 2,
         sessions_per_hour: u64::MAX / 2,
         payload_bytes_per_hour: u64::MAX / 2,
@@ -66,7 +104,10 @@ pub(crate) fn founding() -> Vec<Item> {
         ..Default::default()
     };
     let rules = v1::ActivateRules {
-        rules: PACK.to_owned(),
+        rules: match load {
+            Load::Varied => PACK.to_owned(),
+            Load::Hooks => hooks::PACK.to_owned(),
+        },
         engine: ENGINE.to_owned(),
         simulation_digest: vec![0; 32],
         reason: "a measurement".to_owned(),
@@ -117,8 +158,8 @@ fn command(nonce: u8, action: Action) -> Item {
     Item::Command(command)
 }
 
-/// Signs the next batches of the varied load, from where the lane is.
-pub(crate) fn next_batches(store: &impl Store, count: u64) -> Result<Vec<Item>> {
+/// Signs the next batches of a load, from where the lane is.
+pub(crate) fn next_batches(store: &impl Store, load: Load, count: u64) -> Result<Vec<Item>> {
     let (sent, mut previous) = match listing::collector_head(store, COLLECTOR, Lane(0))?.last {
         Some(last) => (last.sequence, last.digest),
         None => (0, Hash::ZERO.0.into()),
@@ -126,7 +167,9 @@ pub(crate) fn next_batches(store: &impl Store, count: u64) -> Result<Vec<Item>> 
 
     let mut batches = Vec::new();
     for number in sent..sent + count {
-        let events: Vec<Bytes> = batch(number, NOW)
+        let events: Vec<Bytes> = load
+            .batch(number)
+            .into_iter()
             .map(|event| event.encode_to_vec().into())
             .collect();
         let mut tree = Frontier::<ContentHash>::default();

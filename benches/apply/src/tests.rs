@@ -7,7 +7,7 @@ use crate::{costs::Stage, replica::Replica};
 /// Returns the roots after 2,400 events, and each stage's lookups and rows.
 fn run(before_each_group: fn(&mut Replica)) -> ([proofline_ledger::Hash; 3], [(u64, u64); 3]) {
     let directory = tempfile::tempdir().unwrap();
-    let mut replica = Replica::open(directory.path()).unwrap();
+    let mut replica = Replica::open(directory.path(), crate::submissions::Load::Varied).unwrap();
     for _ in 0..6 {
         before_each_group(&mut replica);
         replica.append(400).unwrap();

@@ -26,6 +26,22 @@ pub(crate) fn links_from(writes: &WriteSet<'_>) -> Result<u64, StoreFault> {
     Ok(writes.read(Table::Members, &LINKS_FROM)?.unwrap_or(0))
 }
 
+/// For the encoded key of some calls' outcomes, returns an entry that precedes all of them.
+pub(super) fn outcomes_from(encoded: &[u8]) -> Option<u64> {
+    let (dimension, rest) = encoded.split_first()?;
+    let (tenant_bytes, rest) = rest.split_first_chunk()?;
+    let value = rest.get(usize::from(u16::from_be_bytes(*tenant_bytes)) + 2..)?;
+    let id = value.strip_prefix(b"outcomes ")?;
+
+    let block = std::str::from_utf8(id.split(|it| *it == b' ').next()?).ok()?;
+    let is_link = i32::from(*dimension) == i32::from(v1::Dimension::Link);
+    block
+        .parse::<u64>()
+        .ok()
+        .filter(|_| is_link)?
+        .checked_mul(OUTCOME_BLOCK)
+}
+
 /// Calls `each` with the name and the id of each link key of an event. Keys may repeat.
 pub(super) fn of_event(
     event: &v1::Event,

@@ -17,6 +17,7 @@ use crate::entry::{self, damaged};
 use crate::ids::{EntryIndex, TreeSize};
 use crate::index::entry_keys::{ParsedEntry, Value, carried_by, carried_by_event};
 use crate::index::entry_kinds::{kind_of_other, kinds_from, kinds_of_event, write_activity};
+use crate::index::link_keys;
 use crate::storage::store::{Store, StoreFault};
 
 /// Maximum entries per indexing step.
@@ -263,8 +264,14 @@ impl PostingsQueue {
     }
 }
 
-/// Key hashes, each with the ascending indexes of the entries that carry the key.
-pub(crate) type PostingLists = Vec<(Hash, Vec<u64>)>;
+/// The postings of one key.
+pub(crate) struct PostingList {
+    pub(crate) key: Hash,
+    /// Ascending.
+    pub(crate) indexes: Vec<u64>,
+    /// For the key of some calls' outcomes: no entry before this one carries it.
+    pub(crate) outcomes_from: Option<u64>,
+}
 
 /// Collects the postings of the entries starting at `from`. Also returns where it stopped: at `to`,
 /// or earlier at a step limit.
@@ -273,7 +280,7 @@ pub(crate) fn collect_postings(
     recent: &RecentKeys,
     from: TreeSize,
     to: TreeSize,
-) -> Result<(PostingLists, TreeSize), StoreFault> {
+) -> Result<(Vec<PostingList>, TreeSize), StoreFault> {
     let mut lists: HashMap<Box<[u8]>, Vec<u64>> = HashMap::new();
     let mut next = from;
     let mut postings = 0;
@@ -300,7 +307,13 @@ pub(crate) fn collect_postings(
     }
 
     let (keys, lists): (Vec<_>, Vec<_>) = lists.into_iter().unzip();
-    Ok((map_keys(&keys).into_iter().zip(lists).collect(), next))
+    let hashed = map_keys(&keys).into_iter().zip(&keys).zip(lists);
+    let lists = hashed.map(|((key, encoded), indexes)| PostingList {
+        key,
+        indexes,
+        outcomes_from: link_keys::outcomes_from(encoded),
+    });
+    Ok((lists.collect(), next))
 }
 
 /// Reads one batch of entries starting at `next` and collects their postings.

@@ -12,7 +12,7 @@ use super::map::{self, Leaf};
 use super::pending::PendingRows;
 use crate::crypto::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize};
-use crate::index::postings::{RecentKeys, collect_postings};
+use crate::index::postings::{PostingList, RecentKeys, collect_postings};
 use crate::storage::key;
 use crate::storage::row;
 use crate::storage::store::{Change, Changes, Store, StoreFault, Table};
@@ -137,12 +137,26 @@ impl KeyIndex {
         // An entry has one leaf, however many lists it is in.
         let hashes = Leaves::of(self.size, to);
         let encoding = IndexEncoding::of(crate::reads::listing::apply_version(store)?);
-        for (key_hash, indexes) in found {
-            let mut list = ListHead::read(&self.pending, store, &key_hash)?;
+        for PostingList {
+            key,
+            indexes,
+            outcomes_from,
+        } in found
+        {
+            // Most keys of outcomes are new in this step, and are never written again.
+            let mut list = match outcomes_from {
+                Some(first) if first >= self.size.0 => ListHead::default(),
+                _ => ListHead::read(&self.pending, store, &key)?,
+            };
             self.keys += u64::from(list.count() == 0);
-            list.append(&mut self.pending, &key_hash, &indexes, &hashes, encoding);
+
+            let head = list.append(&mut self.pending, &key, &indexes, &hashes, encoding);
+            match outcomes_from {
+                Some(_) => self.pending.put_uncached_head(&key.0, &head),
+                None => self.pending.put(Table::KeyHeads, &key.0, &head),
+            }
             leaves.push(Leaf {
-                key: key_hash,
+                key,
                 count: list.count(),
                 root: list.root(),
             });

@@ -74,7 +74,7 @@ impl ListHead {
         self.tree.root()
     }
 
-    /// Appends ascending indexes to the list.
+    /// Appends ascending indexes to the list, and returns the row of its head.
     pub(super) fn append(
         &mut self,
         pending: &mut PendingRows,
@@ -82,7 +82,7 @@ impl ListHead {
         indexes: &[u64],
         hashes: &Leaves,
         encoding: IndexEncoding,
-    ) {
+    ) -> Vec<u8> {
         let first_block = self.tree.size() / BLOCK;
         self.tree
             .extend(hashes.at(indexes), |height, number, root| {
@@ -103,8 +103,7 @@ impl ListHead {
             pending.put(Table::KeyBlocks, &key::key_block(hashed_key, number), &row);
         }
         self.tail = rest.to_vec();
-
-        pending.put(Table::KeyHeads, &hashed_key.0, &self.encode(encoding));
+        self.encode(encoding)
     }
 }
 
@@ -383,13 +382,14 @@ mod tests {
             let mut pending = PendingRows::default();
             let mut head = ListHead::read(&pending, &store, hashed_key).unwrap();
             let (from, to) = (group.first().unwrap(), group.last().unwrap() + 1);
-            head.append(
+            let row = head.append(
                 &mut pending,
                 hashed_key,
                 group,
                 &Leaves::of(TreeSize(*from), TreeSize(to)),
                 encoding,
             );
+            pending.put(Table::KeyHeads, &hashed_key.0, &row);
             store.commit(Changes {
                 rows: pending.take(),
             });

@@ -24,6 +24,8 @@ fn kept_bytes_max(table: Table) -> usize {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingRows {
     tables: BTreeMap<Table, CachedTable>,
+    /// Heads that leave once they are written. Their keys are never among those of `tables`.
+    uncached_heads: RowMap,
     bytes: usize,
 }
 
@@ -46,17 +48,24 @@ impl PendingRows {
         };
     }
 
+    pub(crate) fn put_uncached_head(&mut self, key: &[u8], value: &[u8]) {
+        self.uncached_heads.put(key, Some(value));
+        self.bytes += key.len() + value.len();
+    }
+
     pub(crate) fn get(
         &self,
         store: &impl Store,
         table: Table,
         key: &[u8],
     ) -> Result<Option<Cow<'_, [u8]>>, StoreFault> {
-        match self
-            .tables
-            .get(&table)
-            .and_then(|cached| cached.rows.get(key))
-        {
+        let cached = self.tables.get(&table).and_then(|it| it.rows.get(key));
+        let uncached = || {
+            self.uncached_heads
+                .get(key)
+                .filter(|_| table == Table::KeyHeads)
+        };
+        match cached.or_else(uncached) {
             Some(value) => Ok(value.map(Cow::Borrowed)),
             None => Ok(store.get(table, key)?.map(Cow::Owned)),
         }
@@ -71,12 +80,16 @@ impl PendingRows {
     pub(crate) fn take(&mut self) -> Vec<Change> {
         let mut changes = Vec::new();
         self.bytes = 0;
+        self.tables.entry(Table::KeyHeads).or_default();
 
         for (&table, CachedTable { rows, dirty }) in &mut self.tables {
             let mut changed: Vec<_> = dirty
                 .drain()
                 .map(|id| (rows.key(id), rows.value(id)))
                 .collect();
+            if table == Table::KeyHeads {
+                changed.extend(self.uncached_heads.iter());
+            }
             changed.sort_unstable_by_key(|(key, _)| *key);
             changes.extend(changed.into_iter().map(|(key, value)| Change {
                 table,
@@ -88,6 +101,7 @@ impl PendingRows {
                 rows.clear();
             }
         }
+        self.uncached_heads.clear();
         changes
     }
 }
