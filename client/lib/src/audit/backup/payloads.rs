@@ -9,6 +9,7 @@ mod history;
 mod holds;
 mod legacy;
 mod store;
+mod summary;
 mod upkeep;
 
 use std::{
@@ -238,8 +239,7 @@ impl Backup {
             .map_err(at(&self.directory.root))?
             .unwrap_or_default()
             .logs;
-        let segments = logs.into_iter().flat_map(|log| log.segments).collect();
-        Ok(ArchivedEntries::of_segments(Arc::clone(objects), segments))
+        Ok(ArchivedEntries::of_segments(Arc::clone(objects), logs))
     }
 }
 

@@ -404,3 +404,52 @@ async fn keys_go_exactly_with_erasures_and_expiries_that_no_hold_stops() {
         .collect();
     assert_eq!(backup.decryptable("yesterday"), kept);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_reads_old_entries_only_if_it_cannot_trust_its_summary() {
+    let mut backup = PayloadBackup::start().await;
+    let (address, keys) = (backup.kit.path("backup"), backup.kit.path("keys"));
+    let summary = backup.path("keys/history-summary");
+
+    // Adds a person, erases them, and returns the bytes of entries that the run which destroys their keys reads.
+    let erase_and_run = async |backup: &mut PayloadBackup, person: &str| -> u64 {
+        backup.add(person).await;
+        backup.update();
+        let erasure = ["payload", "erase", "--session", person, "--ground", "test"];
+        backup
+            .kit
+            .sign_as_registrars(&[&erasure[..], &["--tenant", TENANT]].concat());
+
+        let run = backup
+            .kit
+            .json(&["cluster", "backup", &address, "--payloads", "--keys", &keys]);
+        assert_eq!(run["payloads"]["destroyed"], "3", "{run}");
+        run["payloads"]["read_segment_bytes"]
+            .as_str()
+            .unwrap()
+            .parse()
+            .unwrap()
+    };
+
+    for log in 0..2 {
+        for number in 0..10 {
+            backup.add(&format!("kept-{log}-{number}")).await;
+        }
+        backup.kit.end_log();
+    }
+    let whole = erase_and_run(&mut backup, "first").await;
+    let older = fs::read(&summary).unwrap();
+    let routine = erase_and_run(&mut backup, "second").await;
+    assert!(routine < whole / 2, "{routine} of {whole}");
+
+    // As after runs of a release that keeps no summary.
+    backup.kit.end_log();
+    fs::write(&summary, &older).unwrap();
+    assert!(erase_and_run(&mut backup, "third").await < whole);
+
+    let mut damaged = older;
+    *damaged.last_mut().unwrap() ^= 1;
+    fs::write(&summary, damaged).unwrap();
+    assert!(erase_and_run(&mut backup, "fourth").await > whole);
+    assert_eq!(backup.decryptable("backup").len(), 60);
+}

@@ -8,9 +8,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use proofline_backup::{Objects, PartRef};
+use proofline_backup::{BackedUpLog, Objects, PartRef};
 use proofline_proto::{content::DroppedPayload, logs, v1};
-use proofline_verifier::{DataSubject, EntryError, LogEntry, TreeSize};
+use proofline_verifier::{
+    Checkpoint, DataSubject, EntryError, Frontier, LogEntry, LogHash, TreeHash as _, TreeSize,
+};
 
 use crate::{
     TileArchive, TileArchiveError,
@@ -34,6 +36,8 @@ pub(super) struct ArchivedEntries {
     source: EntrySource,
     /// The indexes in each bundle, in order.
     pub(super) bundles: Vec<Range<u64>>,
+    /// The last one of each log.
+    checkpoints: Vec<Vec<u8>>,
 }
 
 enum EntrySource {
@@ -112,7 +116,9 @@ impl EntrySource {
 }
 
 impl ArchivedEntries {
-    pub(super) fn of_segments(objects: Arc<dyn Objects>, segments: Vec<PartRef>) -> Self {
+    pub(super) fn of_segments(objects: Arc<dyn Objects>, logs: Vec<BackedUpLog>) -> Self {
+        let checkpoints = logs.iter().map(|log| log.head.checkpoint.clone()).collect();
+        let segments: Vec<_> = logs.into_iter().flat_map(|log| log.segments).collect();
         let bundles_of = |part: &PartRef| {
             let (first, next) = (part.first, part.next);
             let starts = (0..(next - first).div_ceil(BUNDLE_ENTRIES))
@@ -120,6 +126,7 @@ impl ArchivedEntries {
             starts.map(move |start| start..next.min(start + BUNDLE_ENTRIES))
         };
         Self {
+            checkpoints,
             bundles: segments.iter().flat_map(bundles_of).collect(),
             source: EntrySource::Segments {
                 objects,
@@ -130,9 +137,11 @@ impl ArchivedEntries {
     }
 
     pub(super) fn open(archive: TileArchive, newest_log: u32) -> Result<Self, TileArchiveError> {
-        let mut ranges = Vec::new();
+        let (mut ranges, mut checkpoints) = (Vec::new(), Vec::new());
         for log in 0..=newest_log {
-            let size = logs::note_size(&archive.of_log(log).checkpoint()?);
+            let checkpoint = archive.of_log(log).checkpoint()?;
+            let size = logs::note_size(&checkpoint);
+            checkpoints.push(checkpoint);
             let size = size.ok_or_else(|| TileArchiveError::Differs {
                 file: checkpoint_path(log),
             })?;
@@ -146,6 +155,7 @@ impl ArchivedEntries {
         Ok(Self {
             source: EntrySource::Tiles(archive),
             bundles: ranges,
+            checkpoints,
         })
     }
 
@@ -181,6 +191,38 @@ impl ArchivedEntries {
             }
         }
         Ok(())
+    }
+
+    /// Passes the entries from `from` on to `take`, each with its exact bytes. `tree` has the entries of
+    /// that log before it. Returns where the last log ends and its tree, or `None` if some log's entries
+    /// do not continue `tree` to its checkpoint.
+    pub(super) fn continue_from(
+        &self,
+        (from, mut tree): (u64, Frontier<LogHash>),
+        mut take: impl FnMut(&LogEntry, &Bytes) -> Result<(), TileArchiveError>,
+    ) -> Result<Option<(u64, Frontier<LogHash>)>, TileArchiveError> {
+        let mut end = None;
+        for (log, note) in (0..)
+            .zip(&self.checkpoints)
+            .skip(logs::log_of(from) as usize)
+        {
+            let is_unread = |it: &&Range<u64>| logs::log_of(it.start) == log && it.end > from;
+            for bundle in self.bundles.iter().filter(is_unread) {
+                let entries = bundle.clone().zip(self.source.read(bundle)?);
+                for (index, exact) in entries.filter(|(index, _)| *index >= from) {
+                    tree.push(LogHash::leaf(&exact));
+                    let entry =
+                        LogEntry::parse(&exact).map_err(|error| unreadable(index, error))?;
+                    take(&entry, &exact)?;
+                }
+            }
+
+            if root_of(note) != Some(tree.root()) {
+                return Ok(None);
+            }
+            end = Some((logs::first(log) + tree.size().0, std::mem::take(&mut tree)));
+        }
+        Ok(end)
     }
 
     pub(super) fn payloads(
@@ -248,6 +290,11 @@ fn unreadable(index: u64, error: EntryError) -> TileArchiveError {
             file: format!("the bundle of entry {index}"),
         }
     }
+}
+
+/// The run that stored the checkpoint has verified its signatures.
+fn root_of(note: &[u8]) -> Option<LogHash> {
+    Some(Checkpoint::parse_note(note).ok()?.root)
 }
 
 /// The payloads of the bundle that was read last.

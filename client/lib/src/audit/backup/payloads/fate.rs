@@ -7,6 +7,7 @@ use super::{
     PayloadRun, Result,
     committed::{BundleCache, CommittedPayload},
     history::PayloadHistory,
+    summary::SummaryFile,
 };
 use crate::{CallError, Link, ingest::payload::refusal_of};
 
@@ -80,7 +81,8 @@ impl PayloadRun<'_> {
     /// Returns `None` unless every entry was read and understood.
     async fn history(&self) -> Result<Option<&PayloadHistory>> {
         let reading = || async {
-            self.defer_unreadable(PayloadHistory::read(&self.entries).map_err(Into::into))
+            let file = SummaryFile::new(&self.store.keys, &self.store.inventory.key_directory_id);
+            self.defer_unreadable(PayloadHistory::read(&self.entries, &file).map_err(Into::into))
         };
         Ok(self.history.get_or_try_init(reading).await?.as_ref())
     }

@@ -5,6 +5,7 @@ use std::{
     ops::Range,
 };
 
+use bytes::Bytes;
 use proofline_proto::{
     content,
     feature::Feature,
@@ -12,11 +13,14 @@ use proofline_proto::{
     units::DAY_NS,
     v1::{self, ContainmentChange, command::Action, entry_core::Body},
 };
-use proofline_verifier::{DataSubject, LogEntry};
+use proofline_verifier::{
+    DataSubject, Frontier, LogEntry, LogHash, TreeHash as _, TreeSize, parse_hash,
+};
 
 use super::{
     committed::{ArchivedEntries, CommittedPayload},
     holds::Holds,
+    summary::{Summary, SummaryFile},
 };
 use crate::TileArchiveError;
 
@@ -33,6 +37,8 @@ pub(super) struct PayloadHistory {
     /// After a loss, the entry that placed a hold may be missing.
     is_unconfirmed: bool,
     last_committed_ns: u64,
+    /// The exact bytes of the entries from which all of the above follows.
+    sources: Vec<Bytes>,
 }
 
 #[derive(PartialEq, Eq, Hash)]
@@ -45,15 +51,80 @@ enum ErasureScope {
 }
 
 impl PayloadHistory {
-    /// Reads all entries, and once more if a hold reaches further than its own events.
-    pub(super) fn read(entries: &ArchivedEntries) -> Result<Self, TileArchiveError> {
-        let mut history = Self::default();
-        entries.for_each(|entry| history.apply(entry))?;
-
+    /// Reads the entries that the summary lacks, and brings it up to date. All entries are read if it
+    /// does not fit the backup, and for a new hold on an identity.
+    pub(super) fn read(
+        entries: &ArchivedEntries,
+        file: &SummaryFile,
+    ) -> Result<Self, TileArchiveError> {
+        let continued = file
+            .read()
+            .map(|summary| Self::continuing(summary, entries));
+        let (mut history, size, tree) = match continued.transpose()?.flatten() {
+            Some(continued) => continued,
+            None => Self::continuing(Summary::default(), entries)?.ok_or_else(|| {
+                let file = "the checkpoint of a log".to_owned();
+                TileArchiveError::Differs { file }
+            })?,
+        };
         if !history.retention_days.is_empty() {
             history.holds.extend_to_sessions(entries)?;
         }
+
+        let summary = Summary {
+            size,
+            peaks: tree
+                .peaks()
+                .iter()
+                .map(|it| it.as_bytes().to_vec())
+                .collect(),
+            entries: std::mem::take(&mut history.sources),
+            last_committed_ns: history.last_committed_ns,
+            sessions: history.holds.saved(),
+        };
+        if let Err(error) = file.write(&summary) {
+            tracing::warn!(%error, "cannot save what was read, so the next run reads it again");
+        }
         Ok(history)
+    }
+
+    /// Also returns where the entries end, and their last log's tree. `None` if the summary is of other
+    /// entries.
+    fn continuing(
+        summary: Summary,
+        entries: &ArchivedEntries,
+    ) -> Result<Option<(Self, u64, Frontier<LogHash>)>, TileArchiveError> {
+        let peaks = summary
+            .peaks
+            .iter()
+            .map_while(|it| parse_hash(it).ok())
+            .collect();
+        let Some(tree) = Frontier::from_peaks(TreeSize(logs::within(summary.size)), peaks) else {
+            return Ok(None);
+        };
+
+        let mut history = Self::default();
+        for exact in &summary.entries {
+            let Ok(entry) = LogEntry::parse(exact) else {
+                return Ok(None);
+            };
+            history.add(&entry, exact)?;
+        }
+        history.last_committed_ns = summary.last_committed_ns;
+        history.holds.restore(summary.sessions);
+
+        let add = |entry: &LogEntry, exact: &Bytes| history.add(entry, exact);
+        let end = entries.continue_from((summary.size, tree), add)?;
+        Ok(end.map(|(size, tree)| (history, size, tree)))
+    }
+
+    fn add(&mut self, entry: &LogEntry, exact: &Bytes) -> Result<(), TileArchiveError> {
+        entry.event.iter().for_each(|it| self.holds.add_event(it));
+        if self.apply(entry)? {
+            // A slice would keep its whole segment in memory.
+            self.sources.push(Bytes::copy_from_slice(exact));
+        }
+        Ok(())
     }
 
     /// Returns whether an erasure that was carried out covers the payload. One that a hold deferred
@@ -103,8 +174,9 @@ impl PayloadHistory {
         retained_from < cutoff && !self.is_unconfirmed && !self.holds.covers(&payload.event)
     }
 
-    /// An unknown command is an error, because it may place a hold.
-    fn apply(&mut self, entry: &LogEntry) -> Result<(), TileArchiveError> {
+    /// Returns whether the entry bears on erasure. An unknown command is an error, because it may place
+    /// a hold.
+    fn apply(&mut self, entry: &LogEntry) -> Result<bool, TileArchiveError> {
         let index = entry.index.0;
         let action_of = |signed: &v1::SignedCommand| {
             signed
@@ -117,14 +189,14 @@ impl PayloadHistory {
         self.last_committed_ns = entry.committed_unix_ns;
 
         match &entry.body {
-            Body::Command(signed) => self.apply_command(action_of(signed)?, index),
+            Body::Command(signed) => return Ok(self.apply_command(action_of(signed)?, index)),
             Body::Containment(change) if change.change() == ContainmentChange::Began => {
                 self.holds.place_for(change)
             }
             Body::Genesis(genesis) => {
                 self.note_version(genesis.apply_version, index);
                 let Some(predecessor) = &genesis.predecessor else {
-                    return Ok(());
+                    return Ok(true);
                 };
 
                 self.misdated.extend(predecessor.misdated);
@@ -136,12 +208,12 @@ impl PayloadHistory {
                     self.is_unconfirmed |= loss.from_backup || !loss.lost().is_empty();
                 }
             }
-            _ => (),
+            _ => return Ok(false),
         }
-        Ok(())
+        Ok(true)
     }
 
-    fn apply_command(&mut self, action: Action, index: u64) {
+    fn apply_command(&mut self, action: Action, index: u64) -> bool {
         match action {
             Action::EraseSubject(order) => self.erase_subject(order, index),
             Action::ErasePayloads(order) => self.erase_payloads(order, index),
@@ -152,8 +224,9 @@ impl PayloadHistory {
             Action::ReleaseHold(order) => self.holds.release(order.hold_id),
             Action::ConfirmRecovery(_) => self.is_unconfirmed = false,
             Action::RaiseApplyVersion(order) => self.note_version(order.to, index),
-            _ => (),
+            _ => return false,
         }
+        true
     }
 
     fn note_version(&mut self, version: u32, index: u64) {

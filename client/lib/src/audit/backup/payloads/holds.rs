@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::relayed::product_of;
 use proofline_proto::v1::{self, TargetKind, event::Body};
+use prost::Message;
 
 use super::committed::ArchivedEntries;
 use crate::TileArchiveError;
@@ -20,8 +21,40 @@ pub(super) struct Holds {
     active: BTreeMap<u64, v1::Target>,
     placed: u64,
     last_containment: u64,
+    /// Each session that an event puts below another, after that one.
+    links: BTreeSet<(SessionKey, String)>,
+    /// By hold id, the sessions that name its target. A hold is here once all entries were searched for it.
+    named: BTreeMap<u64, BTreeSet<SessionKey>>,
     /// The sessions of held identities, held ones, and all below them.
     sessions: BTreeSet<SessionKey>,
+}
+
+/// What only the events tell of [`Holds`].
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct SavedSessions {
+    #[prost(message, repeated, tag = "1")]
+    links: Vec<SavedSession>,
+    #[prost(message, repeated, tag = "2")]
+    named: Vec<SavedHold>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct SavedHold {
+    #[prost(uint64, tag = "1")]
+    id: u64,
+    #[prost(message, repeated, tag = "2")]
+    sessions: Vec<SavedSession>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct SavedSession {
+    #[prost(string, tag = "1")]
+    tenant: String,
+    #[prost(string, tag = "2")]
+    id: String,
+    /// Only in a link.
+    #[prost(string, tag = "3")]
+    child: String,
 }
 
 impl Holds {
@@ -41,6 +74,33 @@ impl Holds {
 
     pub(super) fn release(&mut self, hold_id: u64) {
         self.active.remove(&hold_id);
+        self.named.remove(&hold_id);
+    }
+
+    /// Takes the next event.
+    pub(super) fn add_event(&mut self, event: &v1::Event) {
+        let Some(session) = &event.session else {
+            return;
+        };
+        let key = |id: &str| (event.tenant_id.clone(), id.to_owned());
+
+        if !session.parent_session_id.is_empty() {
+            self.links
+                .insert((key(&session.parent_session_id), session.session_id.clone()));
+        }
+        if let Some(Body::SubAgentSpawned(spawn)) = &event.body {
+            self.links
+                .insert((key(&session.session_id), spawn.child_session_id.clone()));
+        }
+        for (id, sessions) in &mut self.named {
+            if self
+                .active
+                .get(id)
+                .is_some_and(|target| names(event, target))
+            {
+                sessions.insert(key(&session.session_id));
+            }
+        }
     }
 
     /// Finds the sessions that the active holds reach. Call it before [`Self::covers`].
@@ -48,63 +108,75 @@ impl Holds {
         &mut self,
         entries: &ArchivedEntries,
     ) -> Result<(), TileArchiveError> {
-        let kinds = [
-            TargetKind::Session,
-            TargetKind::Agent,
-            TargetKind::AgentInstance,
-            TargetKind::Credential,
-            TargetKind::Person,
-        ];
-        let inherited: Vec<_> = self
+        let needs_search = |target: &v1::Target| match target.kind() {
+            TargetKind::Session => target.tenant_id == "*",
+            TargetKind::Tenant | TargetKind::Server | TargetKind::Unspecified => false,
+            TargetKind::Agent
+            | TargetKind::AgentInstance
+            | TargetKind::Credential
+            | TargetKind::Person => true,
+        };
+        let new = self
             .active
-            .values()
-            .filter(|target| kinds.contains(&target.kind()))
-            .collect();
-        if inherited.is_empty() {
-            return Ok(());
+            .iter()
+            .filter(|(id, it)| needs_search(it) && !self.named.contains_key(id));
+        let new: Vec<_> = new.map(|(id, _)| (*id, BTreeSet::new())).collect();
+        if !new.is_empty() {
+            self.named.extend(new);
+            entries.for_each(|entry| {
+                entry.event.iter().for_each(|it| self.add_event(it));
+                Ok(())
+            })?;
         }
 
         // A held session may have children, and no event of its own.
-        let held_sessions = inherited
-            .iter()
-            .filter(|target| target.kind() == TargetKind::Session);
-        let mut reached: BTreeSet<_> = held_sessions
-            .map(|target| (target.tenant_id.clone(), target.id.clone()))
-            .collect();
+        let held = self
+            .active
+            .values()
+            .filter(|it| it.kind() == TargetKind::Session);
+        let held = held.map(|target| (target.tenant_id.clone(), target.id.clone()));
+        let mut reached: Vec<_> = held.chain(self.named.values().flatten().cloned()).collect();
 
-        let mut children = BTreeMap::<SessionKey, BTreeSet<SessionKey>>::new();
-        entries.for_each(|entry| {
-            let Some(
-                event @ v1::Event {
-                    session: Some(session),
-                    ..
-                },
-            ) = &entry.event
-            else {
-                return Ok(());
-            };
-            let key = |id: &str| (event.tenant_id.clone(), id.to_owned());
-            let mut link = |parent: &str, child: &str| {
-                children.entry(key(parent)).or_default().insert(key(child))
-            };
-
-            if !session.parent_session_id.is_empty() {
-                link(&session.parent_session_id, &session.session_id);
+        while let Some(session) = reached.pop() {
+            if self.sessions.insert(session.clone()) {
+                let links = self.links.range((session.clone(), String::new())..);
+                let children = links.take_while(|(parent, _)| *parent == session);
+                reached.extend(children.map(|(_, child)| (session.0.clone(), child.clone())));
             }
-            if let Some(Body::SubAgentSpawned(spawn)) = &event.body {
-                link(&session.session_id, &spawn.child_session_id);
-            }
-            if inherited.iter().any(|target| names(event, target)) {
-                reached.insert(key(&session.session_id));
-            }
-            Ok(())
-        })?;
-
-        while let Some(session) = reached.pop_first() {
-            reached.extend(children.remove(&session).into_iter().flatten());
-            self.sessions.insert(session);
         }
         Ok(())
+    }
+
+    pub(super) fn saved(&self) -> SavedSessions {
+        let save = |(tenant, id): &SessionKey, child: &str| SavedSession {
+            tenant: tenant.clone(),
+            id: id.clone(),
+            child: child.to_owned(),
+        };
+        let hold = |(id, sessions): (&u64, &BTreeSet<_>)| SavedHold {
+            id: *id,
+            sessions: sessions.iter().map(|it| save(it, "")).collect(),
+        };
+        SavedSessions {
+            links: self
+                .links
+                .iter()
+                .map(|(parent, child)| save(parent, child))
+                .collect(),
+            named: self.named.iter().map(hold).collect(),
+        }
+    }
+
+    pub(super) fn restore(&mut self, SavedSessions { links, named }: SavedSessions) {
+        let key = |it: SavedSession| (it.tenant, it.id);
+        self.links = links
+            .into_iter()
+            .map(|it| ((it.tenant, it.id), it.child))
+            .collect();
+        self.named = named
+            .into_iter()
+            .map(|it| (it.id, it.sessions.into_iter().map(key).collect()))
+            .collect();
     }
 
     pub(super) fn covers(&self, event: &v1::Event) -> bool {
