@@ -53,7 +53,8 @@ pub(crate) async fn csv(at: &RequestContext, params: &QueryParams) -> Result<(St
         let name = match table.summary.map(|it| it.completeness()) {
             Some(Completeness::Complete) => "calls-verified.csv",
             Some(Completeness::Incomplete) => "INCOMPLETE-calls.csv",
-            None => "calls-from-one-node.csv",
+            None if table.unserved_logs.is_empty() => "calls-from-one-node.csv",
+            None => "INCOMPLETE-calls-from-one-node.csv",
         };
         (name, table.calls)
     } else {

@@ -14,7 +14,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use proofline_client::ErrorKind;
 use proofline_proto::{
-    cut,
+    cut, logs,
     v1::{self, Dimension, event::Body},
 };
 use proofline_verifier::{
@@ -93,6 +93,10 @@ pub struct CallTable {
     /// What targets recorded for them. Absent if no collector reports for a target.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub targets: Option<TargetReport>,
+    /// The ended logs whose calls are missing, because nobody serves them. A query by a name says that
+    /// in `summary` instead.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unserved_logs: Vec<u32>,
 }
 
 /// Lists a tenant's calls. Without a key in the filter that reads every entry, and only a reader
@@ -143,13 +147,19 @@ pub async fn query(
         }
         Ok(())
     });
-    let mut summary = match traced.await {
+    let mut traced = traced.await;
+
+    let mut add = |entry: &LogEntry| {
+        progress();
+        found.add(entry);
+    };
+    let mut unserved_logs = Vec::new();
+    if start.is_none() && traced.as_ref().is_err_and(error::is_unserved) {
+        traced = read_served_logs(&window, &mut unserved_logs, connection, &mut add).await;
+    }
+    let mut summary = match traced {
         Err(refusal) if start.is_none() && error::kind(&refusal) == ErrorKind::Denied => {
-            let add = |entry: &LogEntry| {
-                progress();
-                found.add(entry);
-            };
-            read_unproven(tenant, connection, add).await?;
+            unserved_logs = read_unproven(tenant, connection, add).await?;
             None
         }
         traced => Some(traced?),
@@ -159,7 +169,9 @@ pub async fn query(
         let gap = found
             .read_sessions(start, purpose, connection, &progress)
             .await?;
-        summary.gap = summary.gap.take().or(gap);
+        summary.gap = unserved_notice(&unserved_logs)
+            .or(summary.gap.take())
+            .or(gap);
         if found.has_cut && !filter.prefixes.is_empty() {
             let gap = "some calls list only a part of their resources";
             summary.gap.get_or_insert_with(|| gap.to_owned());
@@ -180,7 +192,51 @@ pub async fn query(
         total: calls.len().into(),
         calls,
         summary,
+        unserved_logs,
     })
+}
+
+/// Says which logs a table lacks.
+pub fn unserved_notice(logs: &[u32]) -> Option<String> {
+    let numbers: Vec<_> = logs.iter().map(u32::to_string).collect();
+    (!logs.is_empty()).then(|| {
+        format!(
+            "nobody serves log {}, so its calls are missing (`proofline cluster logs list`)",
+            numbers.join(", ")
+        )
+    })
+}
+
+/// Reads the window in each log that is served, and returns the result of the newest.
+async fn read_served_logs(
+    window: &Window,
+    unserved: &mut Vec<u32>,
+    connection: &Connection,
+    mut each: impl FnMut(&LogEntry),
+) -> Result<QueryResult> {
+    let newest = connection.client.newest_log();
+    let mut log = 0;
+    loop {
+        let mut query = window.entries_of(Vec::new());
+        (query.from_index, query.from_unix_ns) = (logs::first(log), 0);
+        query.to_index = if log < newest {
+            logs::first(log + 1)
+        } else {
+            0
+        };
+
+        let walk = lineage::walk_of(query);
+        let traced = lineage::trace(walk, window.purpose.clone(), connection, |page| {
+            page.verified.found.iter().for_each(|it| each(&it.entry));
+            Ok(())
+        });
+        match Box::pin(traced).await {
+            traced if log == newest => return traced,
+            Err(error) if error::is_unserved(&error) => unserved.push(log),
+            traced => drop(traced?),
+        }
+        log += 1;
+    }
 }
 
 /// Returns the newest call first. `head` gives the [`CallRow::head`] of an entry.
@@ -367,17 +423,31 @@ async fn read_unproven(
     tenant: &str,
     connection: &Connection,
     mut each: impl FnMut(&LogEntry),
-) -> Result<()> {
+) -> Result<Vec<u32>> {
     connection.catch_up().await;
     let end = connection.published_size().await?;
 
-    let mut stream = TenantStream::open(tenant, 0, connection).await?;
-    while stream.next_index < end {
-        let next = tokio::time::timeout(connection.client.retry().within, stream.next(connection));
-        match next.await.context("the node stopped sending entries")?? {
-            Some(entries) => entries.iter().for_each(&mut each),
-            None => stream = TenantStream::open(tenant, stream.next_index, connection).await?,
+    let (mut next_index, mut unserved) = (0, Vec::new());
+    while next_index < end {
+        let log = logs::log_of(next_index);
+        let mut stream = match TenantStream::open(tenant, next_index, connection).await {
+            Err(error) if error::is_unserved(&error) => {
+                unserved.push(log);
+                next_index = logs::first(log + 1);
+                continue;
+            }
+            opened => opened?,
+        };
+
+        while stream.next_index < end {
+            let next =
+                tokio::time::timeout(connection.client.retry().within, stream.next(connection));
+            let Some(entries) = next.await.context("the node stopped sending entries")?? else {
+                break;
+            };
+            entries.iter().for_each(&mut each);
         }
+        next_index = stream.next_index;
     }
-    Ok(())
+    Ok(unserved)
 }

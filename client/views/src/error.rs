@@ -58,6 +58,12 @@ pub fn is_unknown_session(error: &anyhow::Error) -> bool {
     })
 }
 
+/// Returns whether a read failed because nobody serves its log.
+pub fn is_unserved(error: &anyhow::Error) -> bool {
+    let refusal = call_error(error).and_then(CallError::refusal);
+    refusal.is_some_and(|refusal| refusal.reason == Reason::LogNotHere)
+}
+
 /// Says that a failed read left a question open, so that silence does not answer it.
 pub fn could_not_check(question: &str, error: &anyhow::Error) -> String {
     format!(

@@ -93,7 +93,8 @@ pub struct NotSearched {
     pub expired: Decimal,
     /// Never uploaded, not on this node yet, or damaged there.
     pub missing: Decimal,
-    /// The period begins before the newest log, and earlier logs are not searched.
+    /// The node does not serve an ended log of the period. It has searched the payloads that it keeps of
+    /// it, and cannot count the others. Releases up to 0.5.0 search no ended log.
     pub ended_logs: bool,
 }
 
@@ -160,6 +161,7 @@ pub async fn search(
     let node = connection.node().to_owned();
     let mut matches = Vec::new();
     let broken = |why: &str| anyhow!("the search on {node} broke off ({why}): run it again");
+    let mut size = 0;
     let (last, end) = loop {
         let response = tokio::time::timeout(connection.client.retry().attempt, stream.message())
             .await
@@ -172,6 +174,7 @@ pub async fn search(
             response.end_index.saturating_sub(response.reached_index),
             response.end_index.saturating_sub(response.first_index),
         );
+        size = response.end_index.max(size);
         matches.append(&mut response.matches);
         match response.end() {
             SearchEnd::Unspecified => (),
@@ -205,7 +208,7 @@ pub async fn search(
         end,
         continue_before: (end != SearchOutcome::PeriodSearched).then(|| last.reached_index.into()),
     };
-    Ok(connection.reported_at(Some(last.end_index), result))
+    Ok(connection.reported_at(Some(size), result))
 }
 
 impl SearchResult {
@@ -243,7 +246,9 @@ impl SearchResult {
                 .filter(|(kind, _)| !self.kinds.contains(kind))
                 .map(|(_, name)| name.to_owned()),
         );
-        gaps.extend(ended_logs.then(|| "ended logs".to_owned()));
+        gaps.extend(
+            ended_logs.then(|| "some of the ended logs, which this node cannot count".to_owned()),
+        );
 
         let why = if self.end == SearchOutcome::TimedOut {
             "time limit reached"

@@ -72,6 +72,23 @@ impl Vault {
         })
     }
 
+    /// Returns the last entry before an index of which it has a copy.
+    pub(crate) fn copy_before(&self, index: u64) -> Result<Option<(u64, Vec<u8>)>, VaultError> {
+        let mut rows = self.db.raw_iterator_cf(self.family(PLACES)?);
+        rows.seek_for_prev(copy_key(EntryIndex(index), &[]));
+        rows.status()
+            .map_err(|error| VaultError::database("reading", error))?;
+
+        let found = rows.key().and_then(|key| {
+            let index = key.strip_prefix(&COPY_PREFIX[..])?.first_chunk()?;
+            Some((u64::from_be_bytes(*index), key))
+        });
+        let Some((index, key)) = found else {
+            return Ok(None);
+        };
+        Ok(self.row(PLACES, key)?.map(|entry| (index, entry)))
+    }
+
     /// Adds a payload's location, its entry copy, and the links from its session and its owners to
     /// a batch.
     pub(super) fn index(

@@ -221,7 +221,12 @@ impl CallsScreen {
 
     fn queried(&self, at: &RequestContext, table: &CallTable) -> Markup {
         let (basis, problem) = match &table.summary {
-            None => (html! { "From one node" }, Some(calls::UNPROVEN.to_owned())),
+            None => {
+                let missing = calls::unserved_notice(&table.unserved_logs);
+                let problems =
+                    Vec::from_iter(missing.into_iter().chain([calls::UNPROVEN.to_owned()]));
+                (html! { "From one node" }, Some(problems.join("; ")))
+            }
             Some(it) if it.completeness() == Completeness::Complete => {
                 (badge(Tone::Proven, "Verified: complete by proof"), None)
             }

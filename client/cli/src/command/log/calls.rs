@@ -117,10 +117,11 @@ pub(super) async fn run(
 
     let mut table = table?;
     table.calls.truncate(arguments.limit.unwrap_or(usize::MAX));
-    let exit = table
-        .summary
-        .as_ref()
-        .map_or(Exit::Done, |it| query_result::exit_of(it.completeness()));
+    let exit = match &table.summary {
+        Some(summary) => query_result::exit_of(summary.completeness()),
+        None if table.unserved_logs.is_empty() => Exit::Done,
+        None => Exit::Undecided,
+    };
 
     let mut notes = notes(&table);
     if arguments.resource.is_some() || arguments.rule.is_some() {
@@ -234,6 +235,8 @@ fn notes(table: &CallTable) -> Vec<String> {
                 .iter()
                 .map(|it| format!("not included: the same subject as {it}")),
         );
+    } else {
+        notes.extend(calls::unserved_notice(&table.unserved_logs));
     }
     notes.extend(table.targets.iter().flat_map(|it| it.notes()));
     notes.extend(calls::late_notice(&table.calls));

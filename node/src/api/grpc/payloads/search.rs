@@ -1,16 +1,22 @@
 //! Searches a tenant's prompts, arguments and results, by decrypting them one by one. There is no
 //! index, so nothing outlives an erasure.
 //!
-//! It walks the entries, not the stored payloads, so that it can count what it could not search.
+//! It walks the entries, not the stored payloads, so that it can count what it could not search. Of
+//! an ended log that this node does not serve, it walks the entries that are kept with the payloads.
 //! The text stays in this module: it is in no entry, error or log line.
 
-use std::time::{Duration, Instant};
+use std::{
+    ops::Range,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::stream;
 use proofline_ledger::{CommittedPayload, EntryIndex, Refusal, first_at, listing};
 use proofline_proto::{
     Reason,
     content::{self, ContentKind, DroppedPayload},
+    logs,
     v1::{
         self, AccessKind, AccessRecorded, SearchEnd, SearchPayloadsResponse, SearchScope,
         event::Body,
@@ -32,7 +38,7 @@ use crate::{
     },
     context::NodeContext,
     payloads::{KeyCache, Vault, VaultError},
-    storage::state::StateDb,
+    storage::state::{EndedLog, EndedLogs, StateDb},
 };
 
 const TEXT_BYTES_MAX: usize = 1_024;
@@ -49,8 +55,16 @@ struct Search {
     matcher: Matcher,
     matches_left: usize,
     deadline: Instant,
-    /// The next response.
+    source: Source,
+    /// The next response. Its indexes are those of the log that is being searched.
     progress: SearchPayloadsResponse,
+}
+
+/// Where the entries of a log are.
+enum Source {
+    Newest,
+    Ended(Arc<EndedLog>),
+    Vault,
 }
 
 impl NodeContext {
@@ -84,8 +98,8 @@ impl NodeContext {
         .await?;
 
         let period = scope.clone();
-        let (log, progress) = self
-            .read_applied(move |state| Ok((state.log(), start(state, &period)?)))
+        let (log, range) = self
+            .read_applied(move |state| Ok((state.log(), range_in(state, &period)?)))
             .await?;
         let case = if request.case_sensitive {
             Case::Sensitive
@@ -93,13 +107,15 @@ impl NodeContext {
             Case::Insensitive
         };
         let matcher = Matcher::new(&request.text, case);
-        let search = Search {
+        let mut search = Search {
             scope,
             matcher,
             matches_left: request.limit as usize,
             deadline: Instant::now() + SEARCH_TIMEOUT,
-            progress,
+            source: Source::Newest,
+            progress: SearchPayloadsResponse::default(),
         };
+        search.begin(range);
 
         let node = self.clone();
         let step = move |mut search: Search| {
@@ -121,8 +137,10 @@ impl NodeContext {
                     return Err(log_ended(&node.newest_origin()));
                 }
 
-                node.read_vault(move |vault, _| Ok(Some((search.step(vault, &state)?, search))))
-                    .await
+                node.read_vault(move |vault, store| {
+                    Ok(Some((search.step(vault, &state, store.ended())?, search)))
+                })
+                .await
             }
         };
         Ok(paced(stream::try_unfold(search, step), permit))
@@ -161,11 +179,11 @@ fn check_request(request: &v1::SearchPayloadsRequest, scope: &SearchScope) -> Re
     }
 }
 
-/// Resolves the period to entries of the newest log.
-fn start(
+/// Resolves the period to entries of one log.
+fn range_in(
     state: &StateDb,
     scope: &SearchScope,
-) -> Result<SearchPayloadsResponse, proofline_ledger::StoreFault> {
+) -> Result<Range<u64>, proofline_ledger::StoreFault> {
     let size = listing::head(state)?.size;
     let first_index = first_at(state, scope.from_unix_ns, size)?;
     let end = if scope.to_unix_ns == 0 {
@@ -173,56 +191,117 @@ fn start(
     } else {
         first_at(state, scope.to_unix_ns, size)?
     };
-    let end_index = if scope.before_index == 0 {
-        end
-    } else {
-        end.min(scope.before_index)
-    }
-    .max(first_index);
-
-    let ended_logs_skipped = size.log() > 0 && first_index == size.start().0;
-    Ok(SearchPayloadsResponse {
-        first_index,
-        end_index,
-        // The search runs backwards, so it begins at the end.
-        reached_index: end_index,
-        ended_logs_skipped,
-        ..Default::default()
-    })
+    Ok(first_index..end)
 }
 
 impl Search {
+    /// Turns to the entries of one log. The search runs backwards, so it begins at their end.
+    fn begin(&mut self, range: Range<u64>) {
+        let end = match self.scope.before_index {
+            0 => range.end,
+            before => range.end.min(before),
+        };
+        self.progress.first_index = range.start;
+        self.progress.end_index = end.max(range.start);
+        self.progress.reached_index = self.progress.end_index;
+    }
+
+    fn is_at_start_of_log(&self) -> bool {
+        self.progress.reached_index == self.progress.first_index
+    }
+
+    /// Returns the log before this one, if the period may begin there.
+    fn earlier_log(&self) -> Option<u32> {
+        let first = self.progress.first_index;
+        logs::log_of(first)
+            .checked_sub(1)
+            .filter(|_| logs::within(first) == 0)
+    }
+
+    fn begin_log(
+        &mut self,
+        log: u32,
+        state: &StateDb,
+        ended: &EndedLogs,
+    ) -> Result<(), VaultError> {
+        let whole = logs::first(log)..logs::first(log + 1);
+        if (1..=whole.start).contains(&self.scope.before_index) {
+            self.begin(whole);
+        } else if let Ok(Some(ended)) = ended.get(state, log) {
+            self.begin(range_in(&ended.state, &self.scope)?);
+            self.source = Source::Ended(ended);
+        } else {
+            self.begin(whole);
+            self.source = Source::Vault;
+            self.progress.ended_logs_skipped = true;
+        }
+        Ok(())
+    }
+
+    /// Returns some entries before those that were searched, the last first, each with its index.
+    fn next_entries(
+        &self,
+        vault: &Vault,
+        newest: &StateDb,
+    ) -> Result<Vec<(u64, Vec<u8>)>, VaultError> {
+        let (first, to) = (self.progress.first_index, self.progress.reached_index);
+        let state = match &self.source {
+            Source::Newest => newest,
+            Source::Ended(ended) => &ended.state,
+            Source::Vault => {
+                let copy = vault.copy_before(to)?.filter(|(index, _)| *index >= first);
+                return Ok(Vec::from_iter(copy));
+            }
+        };
+
+        let from = to.saturating_sub(ENTRIES_AT_ONCE as u64).max(first);
+        let entries = listing::entries(state, EntryIndex(from), EntryIndex(to), ENTRIES_AT_ONCE)?;
+        if entries.len() as u64 != to - from {
+            return Err(VaultError::Database {
+                action: "searching",
+                reason: format!("some of the entries {from} to {to} are missing"),
+            });
+        }
+        Ok((from..to).rev().zip(entries.into_iter().rev()).collect())
+    }
+
     /// Searches for a short while, and returns the response.
     fn step(
         &mut self,
         vault: &Vault,
         state: &StateDb,
+        ended: &EndedLogs,
     ) -> Result<SearchPayloadsResponse, VaultError> {
         let until = Instant::now() + STEP_TIME;
         let mut keys = KeyCache::default();
         let is_due = |search: &Self| search.matches_left == 0 || Instant::now() >= until;
+        let period = match self.scope.to_unix_ns {
+            0 => self.scope.from_unix_ns..u64::MAX,
+            to => self.scope.from_unix_ns..to,
+        };
 
-        while self.progress.reached_index > self.progress.first_index && !is_due(self) {
-            let to = self.progress.reached_index;
-            let from = to
-                .saturating_sub(ENTRIES_AT_ONCE as u64)
-                .max(self.progress.first_index);
-            let entries =
-                listing::entries(state, EntryIndex(from), EntryIndex(to), ENTRIES_AT_ONCE)?;
-            if entries.len() as u64 != to - from {
-                return Err(VaultError::Database {
-                    action: "searching",
-                    reason: format!("some of the entries {from} to {to} are missing"),
-                });
+        while !is_due(self) {
+            if self.is_at_start_of_log() {
+                let Some(log) = self.earlier_log() else {
+                    break;
+                };
+                self.begin_log(log, state, ended)?;
+                continue;
             }
 
-            for entry in entries.iter().rev() {
-                let payloads = CommittedPayload::all_of(entry, |event, _| self.is_in_scope(event));
+            let entries = self.next_entries(vault, state)?;
+            if entries.is_empty() {
+                self.progress.reached_index = self.progress.first_index;
+            }
+            for (index, entry) in entries {
+                let mut payloads =
+                    CommittedPayload::all_of(&entry, |event, _| self.is_in_scope(event));
+                payloads.retain(|it| period.contains(&it.committed.0));
                 for payload in payloads {
                     self.visit(vault, state, &mut keys, &payload)?;
                 }
 
-                self.progress.reached_index -= 1;
+                self.progress.reached_index = index;
                 if is_due(self) {
                     break;
                 }
@@ -230,7 +309,7 @@ impl Search {
         }
 
         self.progress.counts.get_or_insert_default();
-        if self.progress.reached_index == self.progress.first_index {
+        if self.is_at_start_of_log() && self.earlier_log().is_none() {
             self.progress.set_end(SearchEnd::PeriodSearched);
         } else if self.matches_left == 0 {
             self.progress.set_end(SearchEnd::LimitReached);
@@ -280,7 +359,13 @@ impl Search {
                 let is_listed = payload.commitment.name == content::UNTRUSTED_TARGETS
                     && last.is_some_and(|it| it.index == payload.index.0);
                 if let Some(excerpt) = self.matcher.excerpt(&plain.content).filter(|_| !is_listed) {
-                    self.progress.matches.push(found(state, payload, excerpt)?);
+                    let own_log = match &self.source {
+                        Source::Ended(ended) => &ended.state,
+                        Source::Newest | Source::Vault => state,
+                    };
+                    self.progress
+                        .matches
+                        .push(found(own_log, payload, excerpt)?);
                     self.matches_left = self.matches_left.saturating_sub(1);
                 }
                 &mut counts.searched
