@@ -53,6 +53,17 @@ pub struct ConfigSource {
 /// The configuration that the packaged service reads.
 pub(crate) const PACKAGED_CONFIG: &str = "/etc/proofline/node.toml";
 
+const LOG_END_DUE_ENTRIES: u64 = 50_000_000;
+
+/// The shared directory for ended logs.
+#[derive(Clone, Debug)]
+pub struct SharedLogs {
+    /// It may be missing, or hang.
+    pub directory: PathBuf,
+    /// Whether the node deletes its own copy of a log that is there.
+    pub deletes_own_copies: bool,
+}
+
 /// The configuration file. Paths are relative to it.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -103,6 +114,16 @@ struct NodeConfigFile {
     /// Disk space that payloads leave free. Default: a twentieth of the disk, between 1 GiB and 16
     /// GiB.
     payload_reserve_mib: Option<u32>,
+    /// A directory that all nodes share, such as NFS or a mounted bucket. The node copies ended logs
+    /// there, and serves them from there. See docs/operating/end-a-log.md#share-ended-logs.
+    shared_logs: Option<PathBuf>,
+    /// Delete this node's copy of a shared log, once it has checked the shared one and a backup
+    /// reaches past that log's end. Default: false.
+    #[serde(default)]
+    delete_own_copies: bool,
+    /// The number of entries from which health says that the log should be ended. Default: 50,000,000,
+    /// which take about 32 GiB.
+    log_end_due_entries: Option<NonZeroU64>,
     /// Client connections: 16 to 65,536, and at most half of the open files. Default: 2,048.
     client_connections_max: Option<u64>,
     /// Every node of the cluster. The first start founds the membership from them. Later, the
@@ -211,6 +232,10 @@ pub struct Config {
     pub raft_timeouts: RaftTimeouts,
     /// Disk space that payloads must leave free for the log.
     pub payload_reserve: DiskReserve,
+    /// Where ended logs go.
+    pub shared_logs: Option<SharedLogs>,
+    /// The number of entries at which a log should be ended.
+    pub log_end_due: u64,
     /// The maximum number of concurrent client connections.
     pub client_connections: usize,
     /// Members of a new cluster.
@@ -244,6 +269,9 @@ pub enum TransportSecurity {
 /// Why a configuration cannot be used.
 #[derive(Debug, Error)]
 pub enum ConfigError {
+    /// Ended logs would be deleted without a copy.
+    #[error("delete_own_copies needs shared_logs, the directory that keeps the ended logs")]
+    DeletionWithoutSharing,
     /// A file cannot be read.
     #[error("cannot read {path}: {source}")]
     File {
@@ -409,8 +437,20 @@ impl Config {
             }
         };
 
+        let shared_logs = file.shared_logs.map(|directory| SharedLogs {
+            directory: base.join(directory),
+            deletes_own_copies: file.delete_own_copies,
+        });
+        if file.delete_own_copies && shared_logs.is_none() {
+            return Err(ConfigError::DeletionWithoutSharing);
+        }
+
         let config = Self {
             node_id: file.node_id,
+            shared_logs,
+            log_end_due: file
+                .log_end_due_entries
+                .map_or(LOG_END_DUE_ENTRIES, NonZeroU64::get),
             data_dir,
             log_key,
             node_key: signing_key(&base.join(&file.node_key))?,

@@ -62,6 +62,10 @@ pub struct NodeContext {
     pub commit: &'static str,
     /// The data directory.
     pub data_dir: Arc<std::path::Path>,
+    /// The state of the shared directory for ended logs.
+    pub sharing: crate::succession::sharing::SharingStatus,
+    /// The number of entries at which a log should be ended.
+    pub log_end_due: u64,
     /// The replicated state.
     pub state: StateStore,
     /// The apply progress.

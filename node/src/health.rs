@@ -47,12 +47,14 @@ pub(crate) enum ProblemKind {
     TimeAhead,
     PayloadsDamaged,
     PayloadStoreFull,
+    SharedLogs,
     RetentionPaused,
     ClientsAtRisk,
+    LogEndDue,
 }
 
 impl ProblemKind {
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::ClockSkew,
         Self::CertificateInvalid,
         Self::NotAMember,
@@ -68,8 +70,10 @@ impl ProblemKind {
         Self::TimeAhead,
         Self::PayloadsDamaged,
         Self::PayloadStoreFull,
+        Self::SharedLogs,
         Self::RetentionPaused,
         Self::ClientsAtRisk,
+        Self::LogEndDue,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -94,8 +98,10 @@ impl ProblemKind {
             Self::TimeAhead => ("time_ahead", Degraded),
             Self::PayloadsDamaged => ("payloads_damaged", Degraded),
             Self::PayloadStoreFull => ("payload_store_full", Degraded),
+            Self::SharedLogs => ("shared_logs", Degraded),
             Self::RetentionPaused => ("retention_paused", Warning),
             Self::ClientsAtRisk => ("clients_at_risk", Warning),
+            Self::LogEndDue => ("log_end_due", Warning),
         }
     }
 }
@@ -125,8 +131,11 @@ pub(crate) struct Vitals {
     pub(crate) committed_ahead_ns: i128,
     pub(crate) damaged_payloads: u64,
     pub(crate) has_payload_room: bool,
+    pub(crate) sharing_problem: Option<String>,
     pub(crate) retention_pause: Option<RetentionPause>,
     pub(crate) clients_at_risk: usize,
+    /// The entries of the newest log, if it should be ended.
+    pub(crate) overlong_log: Option<u64>,
 }
 
 /// Returns a node's problems, causes before their consequences.
@@ -294,6 +303,13 @@ fn describe(kind: ProblemKind, vitals: &Vitals) -> Option<String> {
                 vitals.clients_at_risk
             )
         }),
+        ProblemKind::SharedLogs => vitals.sharing_problem.clone(),
+        ProblemKind::LogEndDue => vitals.overlong_log.map(|entries| {
+            format!(
+                "the log has {entries} entries, and only an ended one can leave this disk: have two \
+                 registrars run `proofline cluster logs end`"
+            )
+        }),
         ProblemKind::RetentionPaused => {
             vitals
                 .retention_pause
@@ -334,8 +350,10 @@ mod tests {
             committed_ahead_ns: 5 * SECOND_NS,
             damaged_payloads: 0,
             has_payload_room: true,
+            sharing_problem: None,
             retention_pause: None,
             clients_at_risk: 0,
+            overlong_log: None,
         }
     }
 

@@ -105,6 +105,9 @@ fn main() -> ProcessExitCode {
         Command::Recover(RecoverCommand::Rehearse(args)) => {
             exit_code(recover::rehearse(&args).map(print))
         }
+        Command::Recover(RecoverCommand::SharedLog(args)) => {
+            exit_code(recover::rebuild_shared_log(&args).map(print))
+        }
     };
 
     log::flush();

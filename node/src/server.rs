@@ -283,6 +283,8 @@ impl Node {
             origin: config.genesis.origin.as_str().into(),
             commit,
             data_dir: config.data_dir.as_path().into(),
+            sharing: crate::succession::sharing::SharingStatus::new(config.shared_logs.as_ref()),
+            log_end_due: config.log_end_due,
             state,
             progress,
             history: applies.history.clone(),

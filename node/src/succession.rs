@@ -3,4 +3,5 @@
 
 pub(crate) mod copies;
 pub(crate) mod planned;
+pub(crate) mod sharing;
 pub(crate) mod superseded;

@@ -267,6 +267,15 @@ groups:
           description: Run `proofline cluster status`. Correct the clock before that node restarts, or accept it if it is right.
           runbook: docs/operating/runbook.md#clocks
 
+      - alert: ProoflineEndedLogs
+        expr: proofline_health_problem{kind=~"shared_logs|log_end_due"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} reports {{ $labels.kind }}, so its disk keeps growing or old logs cannot be read"
+          description: Run `proofline cluster status`, which names the remedy.
+          runbook: docs/operating/end-a-log.md#share-ended-logs
+
       - alert: ProoflineRetentionPaused
         expr: proofline_health_problem{kind="retention_paused"} == 1
         for: 5m

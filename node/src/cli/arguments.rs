@@ -98,6 +98,28 @@ pub enum RecoverCommand {
                       proofline-node recover rehearse --backup /srv/backup --payload-keys \
                       /etc/proofline/backup-keys")]
     Rehearse(RehearseArgs),
+    /// Rebuild an ended log in the shared directory, from a backup. The nodes may be running
+    #[command(after_help = "Example:\n  \
+                      proofline-node recover shared-log --log 0 --backup /srv/backup --shared-logs \
+                      /mnt/logs")]
+    SharedLog(SharedLogArgs),
+}
+
+/// The arguments of `recover shared-log`.
+#[derive(Debug, Args)]
+pub struct SharedLogArgs {
+    /// The number of the log
+    #[arg(long, value_name = "N")]
+    pub log: u32,
+    /// The backup: a directory, or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "DIR")]
+    pub backup: PathBuf,
+    /// The nodes' shared directory
+    #[arg(long, value_name = "DIR")]
+    pub shared_logs: PathBuf,
+    /// Where to replay the logs up to this one [default: $TMPDIR, or /tmp]
+    #[arg(long, value_name = "DIR")]
+    pub temp_dir: Option<PathBuf>,
 }
 
 /// What is restored of a backup.
@@ -109,10 +131,14 @@ pub struct RestoreArgs {
     /// Where the payloads are, if they were backed up with --payloads-to
     #[arg(long, value_name = "ADDRESS", requires = "payload_keys")]
     pub payloads_from: Option<PathBuf>,
-    /// Replay only the last log. It is quicker, but the node then lacks the ended logs and their
-    /// payloads
+    /// Replay only the last log. The node serves the others from the shared directory, and gets the
+    /// payloads of all
     #[arg(long, requires = "backup")]
     pub last_log: bool,
+    /// The shared directory of ended logs, which saves reading them in the backup [default: that of
+    /// the node's configuration]
+    #[arg(long, value_name = "DIR", requires = "last_log")]
+    pub shared_logs: Option<PathBuf>,
 }
 
 /// The arguments of `recover rehearse`.

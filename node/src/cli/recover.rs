@@ -19,7 +19,7 @@ use proofline_proto::{logs, v1};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 
-pub use self::backup::rehearse;
+pub use self::backup::{rebuild_shared_log, rehearse};
 use self::{checkpoints::KnownCheckpoints, new_members::write, survivor::Survivor};
 use crate::{
     cli::arguments::RecoverPlanArgs,
@@ -75,11 +75,15 @@ pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, 
         ));
     }
 
-    let backup = options
+    let mut backup = options
         .backup
         .as_deref()
         .map(|address| backup::open(address, &options.restore))
         .transpose()?;
+    if let Some((backup, shared)) = backup.as_mut().zip(config.shared_logs.as_ref()) {
+        let configured = crate::storage::state::shared_dir::SharedDir(shared.directory.clone());
+        backup.shared.get_or_insert(configured);
+    }
     let restored = backup
         .as_ref()
         .map(|reader| backup::new_node(reader, config))

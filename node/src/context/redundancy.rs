@@ -47,6 +47,7 @@ impl NodeContext {
             .collect();
 
         let own = self.state.ended().before(state.log());
+        let shared = self.state.ended().only_shared(state.log());
         let servers = self.log_servers.current();
         let own_name = self
             .peers
@@ -65,8 +66,14 @@ impl NodeContext {
                 .iter()
                 .filter(|server| server.log == log)
                 .map(|server| server.client_address.clone());
+            let sharing = others.iter().filter(|node| node.shared_logs.contains(&log));
+            let shared_by: BTreeSet<_> = sharing
+                .map(|node| node.name.clone())
+                .chain(own_name.clone().filter(|_| shared.contains(&log)))
+                .collect();
             v1::EndedLogCopies {
                 log,
+                shared_by: shared_by.into_iter().collect(),
                 nodes: nodes.into_iter().collect(),
                 servers: servers.collect(),
             }

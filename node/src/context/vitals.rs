@@ -132,6 +132,8 @@ impl NodeContext {
             damaged_payloads: self.payloads.damaged(),
             has_payload_room: vault.available_bytes().is_ok_and(|bytes| bytes > 0),
             clients_at_risk: self.clients_at_risk.borrow().len(),
+            sharing_problem: self.sharing_problem(),
+            overlong_log: Some(progress.tree_size.leaves()).filter(|it| *it >= self.log_end_due),
             retention_pause: vault.retention_clock().pause(),
         }
     }

@@ -16,7 +16,7 @@ use crate::{
         log::RaftEntryReader,
         replica::{TallyHandle, compact_log},
     },
-    succession::{copies, planned},
+    succession::{copies, planned, sharing},
 };
 
 pub(super) fn start(
@@ -93,6 +93,12 @@ pub(super) fn start(
         "ended log fetcher",
         copies::fetch_ended_logs(context.clone()),
     );
+    if let Some(shared) = &config.shared_logs {
+        let attaching = sharing::attach_logs(context.clone(), shared.clone());
+        tasks.spawn("shared logs", attaching);
+        let moving = sharing::move_logs(context.clone(), shared.clone());
+        tasks.spawn("ended log mover", moving);
+    }
     tasks.spawn("backup time", copies::share_last_backup(context.clone()));
     tasks.spawn_finite(context.clone().add_pending_members());
 

@@ -1,14 +1,16 @@
 //! Reads a backup that `proofline cluster backup` wrote. A replay checks every entry, signature and
 //! state commitment on the way.
 
+mod ended_entries;
 mod replay;
 mod starting_state;
 
 use std::{
+    collections::BTreeSet,
     fmt, io,
     ops::Range,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
@@ -16,7 +18,11 @@ use proofline_backup::{Address, BackedUpLog, Manifests, Objects, Segment, payloa
 use proofline_proto::{logs, v1};
 use prost::Message;
 
-use super::archive::{ArchiveReader, read};
+pub(crate) use self::ended_entries::EndedEntries;
+use super::{
+    archive::{ArchiveReader, read},
+    state::shared_dir::SharedDir,
+};
 
 pub(crate) struct BackupReader {
     /// Its address, for messages.
@@ -30,6 +36,10 @@ pub(crate) struct BackupReader {
     pub(crate) payloads_elsewhere: Option<String>,
     /// A segment beyond the last manifest.
     pub(crate) continuation: Option<String>,
+    /// Its logs prove their entries, so that those of the backup need not be read.
+    pub(crate) shared: Option<SharedDir>,
+    /// The logs that are not replayed, and whose entries in the backup give their roots.
+    hashed: Mutex<BTreeSet<u32>>,
     layout: Layout,
 }
 
@@ -91,6 +101,8 @@ impl BackupReader {
             payloads: payload_files(&address)?,
             payloads_elsewhere,
             continuation,
+            shared: None,
+            hashed: Mutex::default(),
             layout,
         })
     }

@@ -13,6 +13,7 @@
 //! never refer to entries that the state lacks. `CURRENT` is replaced atomically; any directory
 //! that it does not name is garbage, which the next start removes.
 
+mod attached_logs;
 mod database;
 mod directory;
 mod ended_logs;
@@ -23,6 +24,7 @@ mod position;
 mod received_files;
 mod replay_target;
 mod restore;
+pub(crate) mod shared_dir;
 mod snapshot;
 mod writer;
 

@@ -2,7 +2,7 @@
 //! of the last backup.
 //!
 //! A node fetches only a log that it never had. It leaves one alone that an operator has moved from
-//! a member to a log server.
+//! a member to a log server, or that is in its shared directory.
 
 use std::{collections::BTreeSet, error::Error, time::Duration};
 
@@ -65,6 +65,7 @@ pub(crate) async fn fetch_ended_logs(context: NodeContext) {
         let members = context.probed_members();
         let missing: BTreeSet<u32> = (0..newest)
             .filter(|log| !here.contains(log) && !moved.contains(log))
+            .filter(|log| !context.sharing.may_have(*log, &members))
             .collect();
 
         // A log that has just ended is missing for a moment.

@@ -170,9 +170,14 @@ pub(crate) async fn maintain_ended_logs(context: NodeContext) {
             );
 
             let open = move || {
-                ended.remember(log).err().or((0..log)
-                    .filter_map(|earlier| ended.get(&state, earlier).err())
-                    .next_back())
+                let maintain = |earlier| {
+                    let opened = ended.get_own(&state, earlier);
+                    opened.and(ended.finish_deletion(earlier)).err()
+                };
+                ended
+                    .remember(log)
+                    .err()
+                    .or((0..log).filter_map(maintain).next_back())
             };
             let unread = tokio::task::spawn_blocking(open).await.unwrap_or_default();
 

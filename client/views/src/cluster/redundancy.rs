@@ -80,7 +80,17 @@ pub(super) fn warnings(found: &v1::Redundancy) -> Vec<String> {
 
 /// Counts and names the copies of an ended log.
 pub fn copies(ended: &v1::EndedLogCopies) -> String {
-    let holders: Vec<_> = ended.nodes.iter().chain(&ended.servers).cloned().collect();
+    let own = ended
+        .nodes
+        .iter()
+        .filter(|it| !ended.shared_by.contains(it));
+    let shared = (!ended.shared_by.is_empty()).then(|| {
+        format!(
+            "the shared directory (served by {})",
+            ended.shared_by.join(", ")
+        )
+    });
+    let holders: Vec<_> = own.chain(&ended.servers).cloned().chain(shared).collect();
     match holders.as_slice() {
         [] => "NO COPY responds".to_owned(),
         [only] => format!("ONE COPY, on {only}"),
@@ -108,6 +118,7 @@ mod tests {
         let ended = |nodes: &[&str], servers: &[&str]| {
             let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
             vec![v1::EndedLogCopies {
+                shared_by: Vec::new(),
                 log: 0,
                 nodes: owned(nodes),
                 servers: owned(servers),

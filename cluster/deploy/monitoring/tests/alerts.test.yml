@@ -112,6 +112,19 @@ tests:
           - {labels: '{alertname="ProoflinePayloadsDamaged", cluster="damaged"}', value: 1}
           - {labels: '{alertname="ProoflineRelayRecordsDamaged", cluster="relay"}', value: 1}
 
+  - name: ended logs
+    interval: 1m
+    input_series:
+      - {series: 'proofline_health_problem{cluster="unmounted", kind="shared_logs"}', values: 1x20}
+      - {series: 'proofline_health_problem{cluster="remounted", kind="shared_logs"}', values: 1x5 0x15}
+      - {series: 'proofline_health_problem{cluster="long", kind="log_end_due"}', values: 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="ProoflineEndedLogs", cluster="unmounted"}', value: 1}
+          - {labels: '{alertname="ProoflineEndedLogs", cluster="long"}', value: 1}
+
   - name: a node is not blamed for failing to call one that is down
     interval: 1m
     input_series:

@@ -7,4 +7,5 @@ mod payload_backup;
 mod reading;
 mod segments;
 mod serving;
+mod sharing;
 mod writing;

@@ -636,6 +636,7 @@ impl NodeContext {
                 .before(head.size.log())
                 .into_iter()
                 .collect(),
+            shared_logs: self.state.ended().only_shared(head.size.log()),
             ending: self.certificates.expiring(),
             moved_logs: self
                 .state

@@ -1,6 +1,11 @@
 //! Turns a backup into the directory of a survivor, or rehearses that in a temporary directory.
 
-use std::{fs, os::unix::fs::DirBuilderExt as _, path::Path, time::Instant};
+use std::{
+    fs,
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+    time::Instant,
+};
 
 use proofline_backup::continuation_warning;
 use proofline_ledger::listing;
@@ -12,7 +17,7 @@ use super::{
     survivor::ScratchDir,
 };
 use crate::{
-    cli::arguments::{RehearseArgs, RestoreArgs},
+    cli::arguments::{RehearseArgs, RestoreArgs, SharedLogArgs},
     config::Config,
     error::NodeError,
     payloads::DiskReserve,
@@ -20,7 +25,10 @@ use crate::{
     storage::{
         backup::BackupReader,
         data_dir::{DataDir, NodeIdentity},
-        state::{RestoreTarget, StateStore},
+        state::{
+            EndedLog, RestoreTarget, StateStore,
+            shared_dir::{SharedDir, check_whole},
+        },
     },
 };
 
@@ -35,6 +43,7 @@ pub(super) fn open(address: &Path, options: &RestoreArgs) -> Result<BackupReader
     if options.last_log {
         backup.skip_ended_logs();
     }
+    backup.shared = options.shared_logs.clone().map(SharedDir);
     Ok(backup)
 }
 
@@ -51,10 +60,29 @@ fn skipped_logs(backup: &BackupReader) -> Option<String> {
         1 => "log 0".to_owned(),
         first => format!("logs 0 to {}", first - 1),
     };
+    let is_shared = |end: &v1::Predecessor| {
+        backup
+            .shared
+            .as_ref()
+            .is_some_and(|it| it.open(end).is_some())
+    };
+    let ends = backup.ends().unwrap_or_default();
+    let unshared = ends.iter().filter(|end| !is_shared(end));
+    let unshared: Vec<_> = unshared
+        .map(|end| logs::log_of(end.size).to_string())
+        .collect();
+
+    let served = match unshared.as_slice() {
+        [] => "The nodes serve them from the shared directory.".to_owned(),
+        logs => format!(
+            "Nobody serves log {} until `proofline-node recover shared-log` or `proofline-node \
+             serve-log` rebuilds it from the backup.",
+            logs.join(", ")
+        ),
+    };
     Some(format!(
         "NOT REPLAYED: {logs}. The inherited rows match the last log's genesis, and the kept \
-         entries their logs; the other entries and their payloads are not restored. `proofline-node \
-         serve-log` serves an ended log from the backup, but not its payloads."
+         entries their logs. {served}"
     ))
 }
 
@@ -154,19 +182,7 @@ pub fn rehearse(arguments: &RehearseArgs) -> Result<String, NodeError> {
     }
     let genesis = backup.genesis()?;
 
-    let parent = arguments
-        .temp_dir
-        .clone()
-        .unwrap_or_else(std::env::temp_dir);
-    let path = parent.join(format!("proofline-rehearsal-{}", std::process::id()));
-    if let Err(error) = fs::DirBuilder::new().mode(0o700).create(&path) {
-        return refuse(format!(
-            "cannot create {}: {error}; name another place with --temp-dir",
-            path.display()
-        ));
-    }
-    let scratch = ScratchDir(path);
-
+    let scratch = scratch_directory(arguments.temp_dir.as_deref())?;
     let identity = NodeIdentity {
         origin: genesis.origin.clone(),
         node_id: 1,
@@ -191,6 +207,64 @@ pub fn rehearse(arguments: &RehearseArgs) -> Result<String, NodeError> {
         began.elapsed().as_secs(),
         shell::quote(&backup.name)
     ))
+}
+
+/// Replays an ended log from a backup, and adds it to the shared directory.
+///
+/// # Errors
+/// [`NodeError`] when the backup lacks the log, or the directory cannot be written.
+pub fn rebuild_shared_log(arguments: &SharedLogArgs) -> Result<String, NodeError> {
+    let (log, shared) = (arguments.log, SharedDir(arguments.shared_logs.clone()));
+    let path = shared.0.display();
+    if let Err(error) = shared.is_marked() {
+        return refuse(format!("cannot read {path}: {error}"));
+    }
+
+    let backup = BackupReader::open(&arguments.backup)?;
+    let mut ends = backup.ends()?;
+    let sizes: Vec<_> = ends
+        .iter()
+        .take(log as usize + 1)
+        .map(|end| end.size)
+        .collect();
+    if log as usize >= ends.len() {
+        return refuse(format!(
+            "{} does not reach past the end of log {log}",
+            backup.name
+        ));
+    }
+    let end = ends.swap_remove(log as usize);
+
+    let is_intact = |copy: &PathBuf| check_whole(copy, &end, || ()).is_ok();
+    if let Some(copy) = shared.copies(&end)?.iter().find(|it| is_intact(it)) {
+        return Ok(format!(
+            "{} is an intact copy of log {log}, so nothing was rebuilt.",
+            copy.display()
+        ));
+    }
+
+    let scratch = scratch_directory(arguments.temp_dir.as_deref())?;
+    let rebuilt = scratch.0.join("log");
+    EndedLog::rebuild(&rebuilt, &end, true, |empty| {
+        Ok::<_, NodeError>(backup.replay(empty, &sizes, || false)?)
+    })?;
+    shared.add((&rebuilt, &end), "rebuilt", || true, || ())?;
+    Ok(format!(
+        "Log {log} is in {path}, with {} entries. The nodes attach it by themselves.",
+        logs::within(end.size)
+    ))
+}
+
+fn scratch_directory(parent: Option<&Path>) -> Result<ScratchDir, NodeError> {
+    let parent = parent.map_or_else(std::env::temp_dir, Path::to_owned);
+    let path = parent.join(format!("proofline-rehearsal-{}", std::process::id()));
+    match fs::DirBuilder::new().mode(0o700).create(&path) {
+        Ok(()) => Ok(ScratchDir(path)),
+        Err(error) => refuse(format!(
+            "cannot create {}: {error}; name another place with --temp-dir",
+            path.display()
+        )),
+    }
 }
 
 fn replay(backup: &BackupReader, dir: &DataDir) -> Result<(), NodeError> {

@@ -11,7 +11,11 @@ use super::refuse;
 use crate::{
     error::NodeError,
     payloads::{DecryptedPayload, DiskReserve, PutOutcome, Vault, VerifiedPayload},
-    storage::{backup::BackupReader, data_dir::DataDir, state::StateStore},
+    storage::{
+        backup::{BackupReader, EndedEntries},
+        data_dir::DataDir,
+        state::StateStore,
+    },
 };
 
 /// Damaged files that the report names.
@@ -24,6 +28,8 @@ pub(super) enum RestoredPayloads {
     Counted {
         counts: PayloadCounts,
         damaged_files: Vec<String>,
+        /// Those of the logs that were not replayed, if `counts` leaves them out.
+        of_ended_logs: Option<u64>,
     },
 }
 
@@ -58,12 +64,14 @@ impl fmt::Display for RestoredPayloads {
                 first_missing,
             },
             damaged_files,
+            of_ended_logs,
         ) = match self {
             Self::Skipped(reason) => return write!(out, "No payload is restored: {reason}."),
             Self::Counted {
                 counts,
                 damaged_files,
-            } => (counts, damaged_files),
+                of_ended_logs,
+            } => (counts, damaged_files, of_ended_logs),
         };
 
         write!(
@@ -71,6 +79,13 @@ impl fmt::Display for RestoredPayloads {
             "{readable} payloads are restored; {destroyed} are erased or expired, and \
              {not_uploaded} were not uploaded."
         )?;
+        if let Some(count) = of_ended_logs {
+            write!(
+                out,
+                "\nSo are {count} of the ended logs. `proofline cluster backup --check` tells whether \
+                 the backup lacks any of those."
+            )?;
+        }
         if *missing > 0 {
             let entries: Vec<_> = first_missing.iter().map(u64::to_string).collect();
             write!(
@@ -111,25 +126,58 @@ pub(super) fn restore(
         return Ok(RestoredPayloads::Skipped(reason));
     };
 
-    let survey = Survey::read(files, keys, |payloads| put(&vault, &store, payloads))?;
-    let mut counts = PayloadCounts::default();
-    for size in backup.sizes()?.split_off(backup.first_replayed as usize) {
-        for index in logs::start(size)..size {
-            count_entry(&vault, &store, &survey, EntryIndex(index), &mut counts)?;
+    let mut ended = EndedEntries::new(backup)?;
+    let mut entry = |index: u64| -> Result<_, NodeError> {
+        if logs::log_of(index) < backup.first_replayed {
+            return Ok(ended.get(index)?);
         }
+        Ok(vault.entry_in_any_log(&store, EntryIndex(index))?)
+    };
+
+    let mut of_ended_logs = 0;
+    let survey = Survey::read(files, keys, |payloads| {
+        let mut stored = put(&vault, &store, payloads, &mut entry)?;
+        stored.retain(|index| logs::log_of(*index) < backup.first_replayed);
+        of_ended_logs += stored.len() as u64;
+        Ok::<_, NodeError>(())
+    })?;
+
+    // Counting reads every entry, which an ended log is worth only if files are damaged.
+    let first_counted = if survey.damaged_files.is_empty() {
+        backup.first_replayed
+    } else {
+        0
+    };
+    let mut sizes = backup.sizes()?.split_off(first_counted as usize);
+    if first_counted < backup.first_replayed {
+        sizes
+            .iter_mut()
+            .zip(backup.ends()?)
+            .for_each(|(size, end)| *size = end.size);
+    }
+
+    let mut counts = PayloadCounts::default();
+    for index in sizes.into_iter().flat_map(|size| logs::start(size)..size) {
+        let Some(entry) = entry(index)? else {
+            return refuse(format!("the replay has left no entry {index}"));
+        };
+        count_entry(&vault, &store, &survey, &entry, &mut counts)?;
     }
     Ok(RestoredPayloads::Counted {
         counts,
         damaged_files: survey.damaged_files,
+        of_ended_logs: (first_counted > 0).then_some(of_ended_logs),
     })
 }
 
-/// A payload without a commitment is of an entry that the ledger lost.
+/// Returns the entry of each payload that the store now has. A payload without a commitment is of an
+/// entry that the ledger lost.
 fn put(
     vault: &Vault,
     store: &StateStore,
     payloads: Vec<v1::UploadedPayload>,
-) -> Result<(), NodeError> {
+    mut entry: impl FnMut(u64) -> Result<Option<Vec<u8>>, NodeError>,
+) -> Result<Vec<u64>, NodeError> {
     let mut verified = Vec::new();
     for v1::UploadedPayload {
         index,
@@ -138,9 +186,7 @@ fn put(
         content,
     } in payloads
     {
-        let committed = vault
-            .entry_in_any_log(store, EntryIndex(index))?
-            .and_then(|entry| CommittedPayload::of(&entry, &digest));
+        let committed = entry(index)?.and_then(|entry| CommittedPayload::of(&entry, &digest));
         verified.extend(committed.map(|committed| VerifiedPayload {
             committed,
             plain: DecryptedPayload {
@@ -150,32 +196,38 @@ fn put(
         }));
     }
 
+    let state = store.view();
     if vault
-        .put_all(&*store.view(), &verified)?
+        .put_all(&*state, &verified)?
         .contains(&PutOutcome::Full)
     {
         return refuse("the disk has no room for the payloads".to_owned());
     }
-    Ok(())
+
+    let mut stored = Vec::new();
+    for VerifiedPayload { committed, .. } in &verified {
+        stored.extend(
+            vault
+                .is_wanted(&*state, committed)?
+                .then_some(committed.index.0),
+        );
+    }
+    Ok(stored)
 }
 
 fn count_entry(
     vault: &Vault,
     store: &StateStore,
     survey: &Survey,
-    index: EntryIndex,
+    entry: &[u8],
     counts: &mut PayloadCounts,
 ) -> Result<(), NodeError> {
-    let Some(entry) = vault.entry_in_any_log(store, index)? else {
-        return refuse(format!("the replay has left no entry {index}"));
-    };
-
-    let stored = CommittedPayload::all_of(&entry, |_, commitment| {
+    let stored = CommittedPayload::all_of(entry, |_, commitment| {
         DroppedPayload::of(commitment).is_none()
     });
     for payload in stored.iter().filter(|payload| payload.subject.is_some()) {
         if vault.is_wanted(&*store.view(), payload)? {
-            survey.count(counts, index.0, &payload.commitment.digest);
+            survey.count(counts, payload.index.0, &payload.commitment.digest);
         } else {
             counts.destroyed += 1;
         }

@@ -1,10 +1,10 @@
 //! Fills a store with the rows from which the last log begins, in place of a replay of the others.
 
-use std::{io, ops::Range};
+use std::{io, ops::Range, sync::PoisonError};
 
 use proofline_backup::StatePart;
 use proofline_ledger::{
-    Change, Changes, Direction, EntryIndex, Frontier, KeyRange, LogHash, Store, Table,
+    Change, Changes, Direction, EntryIndex, Frontier, KeyRange, LogHash, Row, Store, Table,
     TreeHash as _, WritableStore, check_swept,
 };
 use proofline_proto::{logs, v1};
@@ -40,15 +40,15 @@ impl BackupReader {
     }
 
     /// Returns how each log but the last ended, by the genesis of its successor.
-    fn ends(&self) -> io::Result<Vec<v1::Predecessor>> {
+    pub(crate) fn ends(&self) -> io::Result<Vec<v1::Predecessor>> {
         let successors = self.heads.iter().skip(1);
         let ends = successors.map(|head| Some(*head.genesis()?.predecessor?));
         ends.collect::<Option<_>>()
             .ok_or_else(|| self.diverged(&"a log has no genesis"))
     }
 
-    /// Checks that each entry in the store is in its log. It reads those logs and hashes them, from
-    /// the newest back: each proves the genesis that names the root of the one before. The last
+    /// Checks that each entry in the store is in its log. It goes through the logs from the newest
+    /// back: each proves the genesis that names the root of the one before. The last
     /// log's own genesis is compared in its replay.
     fn prove_entries(&self, store: &impl Store, ends: &[v1::Predecessor]) -> io::Result<()> {
         let stored = |range: Range<u64>| {
@@ -60,47 +60,70 @@ impl BackupReader {
             let rows = store.scan(Table::Entries, range, Direction::Ascending, usize::MAX);
             rows.map_err(io::Error::other)
         };
-        let foreign = |index: u64| {
-            self.diverged(&format!(
-                "the starting state has an entry {} that is not in its log",
-                EntryIndex(index)
-            ))
-        };
 
         let mut beyond = u64::MAX;
         for (end, head) in ends.iter().zip(&self.heads).rev() {
             let first = logs::start(end.size);
-            tracing::info!(
-                log = logs::log_of(first),
-                "hashing a log that is not replayed"
-            );
             if !stored(end.size..beyond)?.is_empty() {
-                return Err(foreign(end.size));
+                return Err(self.foreign(end.size));
             }
             beyond = first;
 
-            let mut tree = Frontier::<LogHash>::default();
-            let mut kept = stored(first..end.size)?.into_iter().peekable();
-            self.each_entry(first..end.size, |index, entry| {
-                tree.push(LogHash::leaf(&entry), |_, _| ());
-                let row = kept.next_if(|row| row.key[..] <= index.to_be_bytes()[..]);
-                let is_same = |row: proofline_ledger::Row| {
-                    row.key == index.to_be_bytes() && row.value == entry
-                };
-                let genesis = head.registrations.first().filter(|_| index == first);
-                if row.is_none_or(is_same) && genesis.is_none_or(|it| it.entry == entry) {
-                    Ok(())
-                } else {
-                    Err(foreign(index))
-                }
-            })?;
-
-            if tree.root().0[..] != end.root || kept.next().is_some() {
-                let log = logs::log_of(first);
-                return Err(self.diverged(&format!("log {log} does not end as its successor says")));
+            let mut rows = stored(first..end.size)?;
+            let genesis = head.registrations.first().map(|it| Row {
+                key: first.to_be_bytes().to_vec(),
+                value: it.entry.to_vec(),
+            });
+            rows.splice(..0, genesis);
+            if !self.are_in_shared_log(&rows, end) {
+                self.hash_log(end, rows)?;
             }
         }
         Ok(())
+    }
+
+    fn are_in_shared_log(&self, rows: &[Row], end: &v1::Predecessor) -> bool {
+        let Some(log) = self.shared.as_ref().and_then(|it| it.open(end)) else {
+            return false;
+        };
+        rows.iter().all(|row| {
+            let index = row.key[..].try_into().map(u64::from_be_bytes);
+            index.is_ok_and(|it| log.proven_entry(it, &end.root).as_ref() == Some(&row.value))
+        })
+    }
+
+    /// Checks that the backup's entries give a log's root, and that these rows are among them.
+    pub(super) fn hash_log(&self, end: &v1::Predecessor, rows: Vec<Row>) -> io::Result<()> {
+        let log = logs::log_of(end.size);
+        tracing::info!(log, "hashing a log that is neither replayed nor shared");
+
+        let mut tree = Frontier::<LogHash>::default();
+        let mut rows = rows.into_iter().peekable();
+        self.each_entry(logs::first(log)..end.size, |index, entry| {
+            tree.push(LogHash::leaf(&entry), |_, _| ());
+            while let Some(row) = rows.next_if(|row| row.key[..] <= index.to_be_bytes()[..]) {
+                if row.key != index.to_be_bytes() || row.value != entry {
+                    return Err(self.foreign(index));
+                }
+            }
+            Ok(())
+        })?;
+
+        if tree.root().0[..] != end.root || rows.next().is_some() {
+            return Err(self.diverged(&format!("log {log} does not end as its successor says")));
+        }
+        self.hashed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(log);
+        Ok(())
+    }
+
+    fn foreign(&self, index: u64) -> io::Error {
+        self.diverged(&format!(
+            "the starting state has an entry {} that is not in its log",
+            EntryIndex(index)
+        ))
     }
 }
 

@@ -124,6 +124,11 @@ impl StateDb {
         })
     }
 
+    /// Returns the first damage that a reader has found.
+    pub(super) fn found_damage(&self) -> Option<String> {
+        self.damage.borrow().clone()
+    }
+
     fn open_with(
         directory: Arc<Directory>,
         caches: &Caches,

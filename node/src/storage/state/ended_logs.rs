@@ -4,6 +4,7 @@
 //! logs/N.closing   as the apply thread left it: its last entries are not indexed by key yet
 //! logs/N           finished. An operator may copy it, or move it away, at any time
 //! logs/N.fetching  arriving from another member
+//! logs/N.deleting  it is in the shared directory, and is being deleted here
 //! had-log-N        beside `logs`: the log was here once, so it is not fetched again
 //! ```
 
@@ -15,18 +16,22 @@ use std::{
 };
 
 use proofline_ledger::{
-    ChunkHasher, Inheritance, StartingState, StoreFault, TreeSize, close_log, listing,
+    ChunkHasher, EntryIndex, Inheritance, LogTree, StartingState, StoreFault, TreeSize, close_log,
+    listing,
 };
-use proofline_proto::{durable, v1};
+use proofline_proto::{durable, logs, v1};
+use proofline_verifier::{self as verifier, TreeHash as _};
 
 use super::{
     SharedState, SnapshotFiles, StoreError,
+    attached_logs::AttachedLogs,
     database::{Caches, StateDb},
     directory::Directory,
 };
 
 const CLOSING: &str = "closing";
 const FETCHING: &str = "fetching";
+const DELETING: &str = "deleting";
 /// A file that marks a state which was rebuilt from tiles.
 const UNSIGNED: &str = "unsigned";
 
@@ -51,7 +56,11 @@ impl EndedLog {
         Self::open_with(path, end, &Caches::new())
     }
 
-    fn open_with(path: &Path, end: &v1::Predecessor, caches: &Caches) -> Result<Self, StoreError> {
+    pub(super) fn open_with(
+        path: &Path,
+        end: &v1::Predecessor,
+        caches: &Caches,
+    ) -> Result<Self, StoreError> {
         let state =
             StateDb::open_to_read(Arc::new(Directory::persistent(path.to_owned())), caches)?;
         let size = check_end(&state, path, end)?;
@@ -91,6 +100,25 @@ impl EndedLog {
         let state = Arc::into_inner(filled)
             .ok_or_else(|| failed(path)(io::Error::other("the database is still in use")))?;
         Ok(finish(state, path, end)?)
+    }
+
+    /// Returns an entry, if the hashes that are stored with it prove it under a root.
+    pub(crate) fn proven_entry(&self, index: u64, root: &[u8]) -> Option<Vec<u8>> {
+        let entry = listing::entry(&*self.state, EntryIndex(index)).ok()??;
+        let path = LogTree::new(&*self.state, self.size).inclusion_path(EntryIndex(index));
+        let path = path
+            .ok()??
+            .into_iter()
+            .map(|it| verifier::LogHash::from_bytes(it.0));
+
+        let proven = verifier::verify_inclusion(
+            verifier::LogHash::leaf(&entry),
+            verifier::LeafIndex(logs::within(index)),
+            verifier::TreeSize(self.size.leaves()),
+            verifier::parse_hash(root).ok()?,
+            &Vec::from_iter(path),
+        );
+        proven.is_ok().then_some(entry)
     }
 
     /// Returns the rows that the log left to its successor. The first call reads all of them.
@@ -150,12 +178,14 @@ pub struct EndedLogs {
     root: PathBuf,
     caches: Caches,
     open: Arc<Mutex<BTreeMap<u32, Arc<EndedLog>>>>,
+    shared: AttachedLogs,
 }
 
 impl EndedLogs {
     pub(super) fn new(root: PathBuf, caches: Caches) -> Self {
         Self {
             root,
+            shared: AttachedLogs::new(caches.clone()),
             caches,
             open: Arc::default(),
         }
@@ -165,9 +195,50 @@ impl EndedLogs {
         self.root.join(log.to_string())
     }
 
-    /// Returns the numbers of the logs before `newest` that are on the disk.
+    pub(crate) fn shared(&self) -> &AttachedLogs {
+        &self.shared
+    }
+
+    /// Returns the numbers of the logs before `newest` that it serves, from its disk or from the shared
+    /// directory.
     #[must_use]
     pub fn before(&self, newest: u32) -> BTreeSet<u32> {
+        let shared = self.shared.served().into_iter().filter(|log| *log < newest);
+        self.own(newest).into_iter().chain(shared).collect()
+    }
+
+    /// Returns those that it serves from the shared directory alone.
+    pub(crate) fn only_shared(&self, newest: u32) -> Vec<u32> {
+        Vec::from_iter(&self.before(newest) - &self.own(newest))
+    }
+
+    /// Returns the directory of a log that is finished, and has the collectors' signatures.
+    pub(crate) fn shareable(&self, log: u32) -> Option<PathBuf> {
+        Some(self.path(log)).filter(|path| path.exists() && !path.join(UNSIGNED).exists())
+    }
+
+    /// Deletes this node's copy of a log. A crash leaves all of it, or nothing that is served.
+    pub(crate) fn delete_own(&self, log: u32) -> Result<(), StoreError> {
+        self.remember(log + 1)?;
+        let (path, deleting) = (self.path(log), self.path(log).with_extension(DELETING));
+
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        durable::rename(&path, &deleting).map_err(failed(&path))?;
+        open.remove(&log);
+        drop(open);
+        self.finish_deletion(log)
+    }
+
+    pub(crate) fn finish_deletion(&self, log: u32) -> Result<(), StoreError> {
+        let deleting = self.path(log).with_extension(DELETING);
+        match remove(&deleting) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(&deleting)(error)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns those that are on its disk.
+    pub(crate) fn own(&self, newest: u32) -> BTreeSet<u32> {
         (0..newest)
             .filter(|log| {
                 self.path(*log).with_extension(CLOSING).exists() || self.path(*log).exists()
@@ -183,7 +254,7 @@ impl EndedLogs {
     /// deliberate.
     pub(crate) fn remember(&self, newest: u32) -> Result<(), StoreError> {
         let mut markers = self
-            .before(newest)
+            .own(newest)
             .into_iter()
             .map(|log| self.marker(log))
             .filter(|marker| !marker.exists());
@@ -203,7 +274,11 @@ impl EndedLogs {
 
     /// Refers to the files of a finished log.
     pub(crate) fn files(&self, log: u32) -> SnapshotFiles {
-        SnapshotFiles::named(self.path(log))
+        let shared = self
+            .shared
+            .copy_of(log)
+            .filter(|_| !self.path(log).exists());
+        SnapshotFiles::named(shared.unwrap_or_else(|| self.path(log)))
     }
 
     /// Returns an empty directory for the files of a log. It is removed when it is dropped.
@@ -232,7 +307,7 @@ impl EndedLogs {
         files.verify()?;
         drop(EndedLog::open_with(files.path(), &end, &self.caches)?);
         let path = self.path(log);
-        if self.before(log + 1).contains(&log) {
+        if self.own(log + 1).contains(&log) {
             Ok(())
         } else {
             durable::rename(files.path(), &path).map_err(failed(&path))
@@ -259,17 +334,29 @@ impl EndedLogs {
                 .unwrap_or_else(|| other.path(log).with_extension(CLOSING))
         };
         other
-            .before(newest)
+            .own(newest)
             .into_iter()
             .try_for_each(|log| self.take(log, &found(log)))
     }
 
-    /// Opens a log before that of `newest`, or closes it if it was moved away. Blocks while it is
-    /// being finished.
+    /// Opens a log before that of `newest`. Blocks while it is being finished, or for as long as the
+    /// shared directory does.
     ///
     /// # Errors
     /// [`StoreError`] when its directory cannot be read, or holds another log.
     pub fn get(&self, newest: &StateDb, log: u32) -> Result<Option<Arc<EndedLog>>, StoreError> {
+        match self.get_own(newest, log)? {
+            None if log < newest.log() => self.shared.get(log),
+            own => Ok(own),
+        }
+    }
+
+    /// Opens this node's own copy, or closes it if it was moved away.
+    pub(crate) fn get_own(
+        &self,
+        newest: &StateDb,
+        log: u32,
+    ) -> Result<Option<Arc<EndedLog>>, StoreError> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let path = self.path(log);
         let closing = self.path(log).with_extension(CLOSING);

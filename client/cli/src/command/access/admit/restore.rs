@@ -119,9 +119,12 @@ pub(super) struct ReplayArguments {
     /// Where the payloads are, if they were backed up with --payloads-to
     #[arg(long, value_name = "ADDRESS", requires = "payload_keys")]
     payloads_from: Option<PathBuf>,
-    /// Replay only the last log: the nodes then lack the ended logs and their payloads
+    /// Replay only the last log. The nodes serve the others from their shared directory, if they have one
     #[arg(long)]
     last_log: bool,
+    /// The shared directory of ended logs, which saves reading them in the backup
+    #[arg(long, value_name = "DIR", requires = "last_log")]
+    shared_logs: Option<PathBuf>,
     /// Checkpoint that may show entries after the backup, repeatable; the one that the profile
     /// holds counts too
     #[arg(long, value_name = "FILE")]
@@ -163,6 +166,7 @@ impl ReplayArguments {
         command.args(self.last_log.then_some("--last-log"));
         for (flag, paths) in [
             ("--payload-keys", self.payload_keys.as_slice()),
+            ("--shared-logs", self.shared_logs.as_slice()),
             ("--payloads-from", self.payloads_from.as_slice()),
             ("--checkpoint", self.checkpoint.as_slice()),
         ] {

@@ -1,0 +1,301 @@
+//! Ended logs in a shared directory: the node's disk stays small, and no fault of the mount loses or
+//! hides an entry.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::{Command, Output},
+};
+
+use proofline_cluster::{RelaySettings, TENANT};
+use proofline_kit::{Kit, REGISTRARS, Relay, eventually, expect, prelude::*, program, told};
+use proofline_proto::v1::Role;
+use serde_json::{Value, json};
+
+struct Shelf {
+    kit: Kit,
+    relay: Relay,
+}
+
+impl Shelf {
+    fn with(settings: &str) -> Self {
+        let mut kit = Kit::start();
+        fs::create_dir(kit.path("shared")).unwrap();
+        let config = kit.plan().config(&kit.plan().nodes[0]);
+        let own = fs::read_to_string(&config).unwrap();
+        let shared = kit.path("shared");
+        fs::write(
+            &config,
+            format!("shared_logs = {shared:?}\n{settings}\n{own}"),
+        )
+        .unwrap();
+        kit.restart_ahead(std::time::Duration::ZERO);
+
+        let relay = kit.add_relay(RelaySettings {
+            lines: "content = \"all\"",
+            ..RelaySettings::default()
+        });
+        Self { kit, relay }
+    }
+
+    /// Records a call whose arguments have the text `secret of SESSION`, and returns its entry.
+    async fn call(&self, session: &str) -> String {
+        let request = json!({
+            "session": session, "tool": "lookup", "timeout_ms": 30_000,
+            "arguments": { "note": format!("secret of {session}") },
+        });
+        let answer = self.relay.call("POST", "/v1/ask", &request).await.1;
+        assert_eq!(answer["verdict"], "allow", "{answer}");
+
+        let is_found = async || self.found().contains(&session.to_owned());
+        eventually("its payload is stored", is_found).await;
+        answer["index"].as_str().unwrap().to_owned()
+    }
+
+    /// Returns the sessions whose secrets a search finds.
+    fn found(&self) -> Vec<String> {
+        let result = self.kit.of_tenant(&["search", "secret of"]);
+        let session = |it: &Value| it["session_id"].as_str().unwrap().to_owned();
+        result["matches"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(session)
+            .collect()
+    }
+
+    /// Returns the exit code of the table of calls, and its number of rows.
+    fn calls(&self) -> (Option<i32>, usize) {
+        let line = format!("log calls --tool lookup --tenant {TENANT} --output json");
+        let output = self.kit.typed("auditor", &line);
+        let table: Value =
+            serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", told(&output)));
+        (
+            output.status.code(),
+            table["calls"].as_array().map_or(0, Vec::len),
+        )
+    }
+
+    fn back_up(&self) {
+        expect(
+            &self
+                .kit
+                .typed("auditor", "backup backup --payloads --keys keys-of-backup"),
+            0,
+            "",
+        );
+    }
+
+    fn recover(&self, line: &str) -> Output {
+        let mut command = program("proofline-node");
+        command.current_dir(&self.kit.plan().root).arg("recover");
+        command.args(line.split(' ')).output().unwrap()
+    }
+
+    fn has_own_copy(&self) -> bool {
+        Path::new(&self.kit.path("node-1/logs/0")).exists()
+    }
+
+    /// Returns the finished copies of all logs.
+    fn copies(&self) -> Vec<PathBuf> {
+        let children = |path: PathBuf| {
+            fs::read_dir(path)
+                .into_iter()
+                .flatten()
+                .map(|it| it.unwrap().path())
+        };
+        let folders = children(self.kit.path("shared").into()).flat_map(children);
+        folders.filter(|it| it.join("done").exists()).collect()
+    }
+
+    fn problems(&self) -> String {
+        let status = self.kit.typed("admin", "cluster status --output json");
+        let status: Value = serde_json::from_slice(&status.stdout).unwrap();
+        status["status"]["nodes"][0]["problems"].to_string()
+    }
+
+    async fn until_problem(&self, words: &str) {
+        eventually(words, async || self.problems().contains(words)).await;
+    }
+
+    async fn until_whole(&self, calls: usize) {
+        let is_whole =
+            async || !self.problems().contains("shared_logs") && self.calls() == (Some(0), calls);
+        eventually("every log is served", is_whole).await;
+    }
+
+    /// Has the session `old` in log 0, of which only the shared directory has a copy, and `new` in log 1.
+    async fn with_a_moved_log() -> Self {
+        let shelf = Self::with("delete_own_copies = true");
+        shelf.call("old").await;
+        shelf.kit.end_log();
+        shelf.call("new").await;
+
+        eventually("it is shared", async || shelf.copies().len() == 1).await;
+        assert!(shelf.has_own_copy(), "no backup has it");
+        shelf.back_up();
+        eventually("it is deleted", async || !shelf.has_own_copy()).await;
+        shelf
+    }
+}
+
+fn largest_table(copy: &Path) -> PathBuf {
+    let files = fs::read_dir(copy).unwrap().map(|it| it.unwrap().path());
+    let tables = files.filter(|it| it.extension().is_some_and(|it| it == "sst"));
+    tables
+        .max_by_key(|it| it.metadata().unwrap().len())
+        .unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_empty_or_damaged_mount_is_named_and_stops_no_verdict() {
+    let mut shelf = Shelf::with_a_moved_log().await;
+    let (shared, away) = (shelf.kit.path("shared"), shelf.kit.path("away"));
+    shelf.until_whole(2).await;
+    expect(&shelf.kit.typed("auditor", "replay"), 0, "");
+
+    fs::rename(&shared, &away).unwrap();
+    shelf.until_problem("mount it").await;
+    shelf.kit.restart_ahead(std::time::Duration::ZERO);
+    shelf.call("meanwhile").await;
+    assert_eq!(shelf.calls(), (Some(4), 2));
+    assert_eq!(shelf.found(), ["meanwhile", "new", "old"]);
+
+    // Without a name, a reader of one tenant gets no proof, and still learns what is missing.
+    shelf.kit.plan().add_client("tenant").unwrap();
+    shelf.kit.grant("tenant", Role::Auditor, TENANT).await;
+    for reader in ["auditor", "tenant"] {
+        let table = shelf
+            .kit
+            .typed(reader, &format!("log calls --tenant {TENANT}"));
+        expect(&table, 4, "2 calls");
+        expect(&table, 4, "nobody serves log 0");
+    }
+
+    fs::create_dir(&shared).unwrap();
+    shelf.until_problem("lacks the file").await;
+    fs::rename(&away, &shared).unwrap();
+    shelf.until_whole(3).await;
+    assert_eq!(shelf.found(), ["meanwhile", "new", "old"]);
+
+    let copy = shelf.copies().remove(0);
+    fs::remove_file(largest_table(&copy)).unwrap();
+    shelf.kit.restart_ahead(std::time::Duration::ZERO);
+    shelf.until_problem("recover shared-log").await;
+    assert_eq!(shelf.calls(), (Some(4), 2));
+
+    let rebuild = "shared-log --log 0 --backup backup --shared-logs shared";
+    expect(&shelf.recover(rebuild), 0, "Log 0 is in shared");
+    expect(&shelf.recover(rebuild), 0, "nothing was rebuilt");
+    fs::remove_dir_all(copy).unwrap();
+    shelf.until_whole(3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hanging_mount_stops_no_verdict_and_no_containment() {
+    let mut shelf = Shelf::with_a_moved_log().await;
+
+    // Opening a named pipe blocks until somebody writes to it.
+    let done = shelf.copies().remove(0).join("done");
+    let names = fs::read(&done).unwrap();
+    fs::remove_file(&done).unwrap();
+    assert!(
+        Command::new("mkfifo")
+            .arg(&done)
+            .status()
+            .unwrap()
+            .success()
+    );
+    shelf.kit.restart_ahead(std::time::Duration::ZERO);
+
+    shelf.call("meanwhile").await;
+    shelf
+        .kit
+        .sign("rita", &["contain", "suspend", "new", "--reason", "test"]);
+    shelf.until_problem("does not answer").await;
+    assert_eq!(shelf.calls(), (Some(4), 2));
+
+    let pipe = fs::File::options().write(true).open(&done).unwrap();
+    fs::remove_file(&done).unwrap();
+    fs::write(&done, names).unwrap();
+    drop(pipe);
+    shelf.until_whole(3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn own_copy_stays_until_an_intact_one_is_shared() {
+    let shelf = Shelf::with("delete_own_copies = true\nlog_end_due_entries = 20");
+    for number in 0..5 {
+        shelf.call(&format!("s{number}")).await;
+    }
+    shelf.until_problem("log_end_due").await;
+    shelf.kit.end_log();
+    assert!(!shelf.problems().contains("log_end_due"));
+    eventually("it is shared", async || shelf.copies().len() == 1).await;
+
+    // Only a read of every row finds this.
+    let copy = shelf.copies().remove(0);
+    let table = largest_table(&copy);
+    let mut bytes = fs::read(&table).unwrap();
+    bytes[10] ^= 1;
+    fs::write(&table, &bytes).unwrap();
+
+    shelf.back_up();
+    eventually("it is deleted", async || !shelf.has_own_copy()).await;
+    assert_eq!(shelf.copies().len(), 2);
+    assert_eq!(fs::read(&table).unwrap(), bytes, "nothing is overwritten");
+    shelf.until_problem("delete that folder").await;
+    assert_eq!(shelf.calls(), (Some(0), 5));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_of_the_last_log_has_every_payload_that_no_log_erased() {
+    let shelf = Shelf::with("");
+    let erase = |session: &str| {
+        let line = format!(
+            "payload erase --session {session} --ground test --tenant {TENANT} {REGISTRARS}"
+        );
+        expect(&shelf.kit.typed("admin", &line), 0, "");
+    };
+    for session in ["kept", "held", "erased-first", "erased-last"] {
+        shelf.call(session).await;
+    }
+    shelf
+        .kit
+        .sign("rita", &["contain", "suspend", "held", "--reason", "test"]);
+    shelf.back_up();
+
+    // Runs without payloads leave the keys of the erased ones.
+    erase("erased-first");
+    shelf.kit.end_log();
+    shelf.kit.end_log();
+    erase("erased-last");
+    let keys = shelf.kit.path("keys-of-backup");
+    let copied = Command::new("cp")
+        .args(["-r", &keys, &format!("{keys}.old")])
+        .status();
+    assert!(copied.unwrap().success());
+    let payloads = shelf.kit.path("backup/payloads");
+    let copied = Command::new("cp")
+        .args(["-r", &payloads, &shelf.kit.path("payloads.old")])
+        .status();
+    assert!(copied.unwrap().success());
+    shelf.back_up();
+    fs::remove_dir_all(&payloads).unwrap();
+    fs::rename(shelf.kit.path("payloads.old"), &payloads).unwrap();
+    eventually("both are shared", async || shelf.copies().len() == 2).await;
+    assert!(shelf.has_own_copy(), "deletion is off by default");
+
+    let rehearse = "rehearse --backup backup --payload-keys keys-of-backup.old --last-log";
+    let without = shelf.recover(rehearse);
+    expect(&without, 0, "So are 2 of the ended logs");
+    assert!(told(&without).contains("Nobody serves log 0, 1"));
+
+    // With the shared logs, their entries in the backup are not read.
+    for log in ["log-0", "log-1"] {
+        fs::remove_dir_all(shelf.kit.path(&format!("backup/segments/{log}"))).unwrap();
+    }
+    let with = shelf.recover(&format!("{rehearse} --shared-logs shared"));
+    expect(&with, 0, "So are 2 of the ended logs");
+    expect(&shelf.recover(rehearse), 1, "");
+}

@@ -1,0 +1,219 @@
+//! The directory that the nodes share for ended logs. A copy in it is written once, and counts only
+//! when it is finished.
+//!
+//! ```text
+//! proofline-shared-logs              tells this directory from an empty mount point
+//! <origin>-<root>/<writer>-<n>/      one copy of a log: the files of its database
+//! <origin>-<root>/<writer>-<n>/done  their names and sizes
+//! ```
+//!
+//! A writer copies the files, reads all of them back, and then writes `done`. Nothing is renamed or
+//! locked, because a mounted bucket can do neither. Two writers may therefore both finish a copy.
+//!
+//! For example, node 1 is killed while it copies log 0, and leaves a folder without `done`. Node 2
+//! finishes a copy beside it, which every node then serves. Node 1 deletes its folder when it returns.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read as _, Write as _},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use proofline_ledger::{EntryIndex, Frontier, LogHash, TreeHash as _, listing};
+use proofline_proto::{durable, logs, v1};
+
+use super::{EndedLog, SnapshotFiles, StoreError, database};
+
+pub(crate) const MARKER: &str = "proofline-shared-logs";
+const DONE: &str = "done";
+const CHUNK_BYTES: u64 = 4 << 20;
+const ENTRIES_AT_ONCE: usize = 1_024;
+/// An unfinished copy that has not changed for this long is taken for abandoned.
+const WRITER_TIMEOUT: Duration = Duration::from_mins(2);
+
+/// Every method may block for as long as the mount does.
+#[derive(Clone, Debug)]
+pub(crate) struct SharedDir(pub(crate) PathBuf);
+
+impl SharedDir {
+    /// Returns whether the directory has its marker. It is an error if there is no directory.
+    pub(crate) fn is_marked(&self) -> io::Result<bool> {
+        fs::read_dir(&self.0)?;
+        self.0.join(MARKER).try_exists()
+    }
+
+    /// Returns the finished copies of a log, in the same order on every node.
+    pub(crate) fn copies(&self, end: &v1::Predecessor) -> io::Result<Vec<PathBuf>> {
+        self.folders(end, true)
+    }
+
+    /// Opens the first copy of a log that looks intact.
+    pub(crate) fn open(&self, end: &v1::Predecessor) -> Option<EndedLog> {
+        let open = |copy: &PathBuf| {
+            check_files(copy).ok()?;
+            EndedLog::open(copy, end).ok()
+        };
+        self.copies(end).ok()?.iter().find_map(open)
+    }
+
+    /// Deletes what this writer has left unfinished. Returns whether another one is at work.
+    pub(crate) fn clean(&self, end: &v1::Predecessor, writer: &str) -> io::Result<bool> {
+        let mut is_busy = false;
+        for folder in self.folders(end, false)? {
+            let name = folder.file_name().unwrap_or_default().to_string_lossy();
+            if name.starts_with(writer) {
+                fs::remove_dir_all(&folder)?;
+            } else {
+                is_busy |= has_changed_lately(&folder);
+            }
+        }
+        Ok(is_busy)
+    }
+
+    /// Adds a copy of the finished log in `own`, unless `is_wanted` turns false first. `step` reports
+    /// progress. A failure leaves no finished copy.
+    pub(crate) fn add(
+        &self,
+        (own, end): (&Path, &v1::Predecessor),
+        writer: &str,
+        is_wanted: impl Fn() -> bool,
+        step: impl Fn(),
+    ) -> Result<(), StoreError> {
+        let number = getrandom::u32().map_err(|error| failed(&self.0)(error.into()))?;
+        let copy = self.folder(end).join(format!("{writer}-{number:08x}"));
+
+        let fill = || {
+            self.mark().map_err(failed(&self.0))?;
+            durable::create_directory(&self.folder(end))
+                .and_then(|()| durable::create_directory(&copy))
+                .map_err(failed(&copy))?;
+
+            let mut names = String::new();
+            for file in SnapshotFiles::named(own.to_owned()).list()? {
+                copy_file(&file.path, &copy.join(&file.name), &step).map_err(failed(&copy))?;
+                names += &format!("{} {}\n", file.name, file.size_bytes);
+            }
+            durable::sync_directory(&copy).map_err(failed(&copy))?;
+            check_whole(&copy, end, &step)?;
+            Ok(is_wanted().then_some(names))
+        };
+
+        match fill() {
+            Ok(Some(names)) => write_new(&copy.join(DONE), &names).map_err(failed(&copy)),
+            unfinished => {
+                drop(fs::remove_dir_all(&copy));
+                unfinished.map(drop)
+            }
+        }
+    }
+
+    fn mark(&self) -> io::Result<()> {
+        if self.is_marked()? {
+            return Ok(());
+        }
+
+        let text = "Proofline's nodes keep ended logs here. Do not delete this file.\n";
+        write_new(&self.0.join(MARKER), text).or_else(|error| match error.kind() {
+            io::ErrorKind::AlreadyExists => Ok(()),
+            _ => Err(error),
+        })
+    }
+
+    /// A restore can reuse a log's number, and even its origin, so the name also has the root.
+    fn folder(&self, end: &v1::Predecessor) -> PathBuf {
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || it == '.' || it == '-';
+        let origin = end.origin.replace(|it| !is_plain(it), "_");
+        let tail = origin.get(origin.len().saturating_sub(150)..).unwrap_or("");
+        self.0.join(format!("{tail}-{}", hex::encode(&end.root)))
+    }
+
+    fn folders(&self, end: &v1::Predecessor, is_finished: bool) -> io::Result<Vec<PathBuf>> {
+        let listed = match fs::read_dir(self.folder(end)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            listed => listed?,
+        };
+
+        let mut folders = Vec::new();
+        for entry in listed {
+            let path = entry?.path();
+            if path.is_dir() && path.join(DONE).try_exists()? == is_finished {
+                folders.push(path);
+            }
+        }
+        folders.sort();
+        Ok(folders)
+    }
+}
+
+/// Checks that a finished copy has each of its files, at its size.
+pub(crate) fn check_files(copy: &Path) -> Result<(), StoreError> {
+    let names = fs::read_to_string(copy.join(DONE)).map_err(failed(copy))?;
+    for (name, size) in names.lines().filter_map(|line| line.split_once(' ')) {
+        let path = copy.join(name);
+        let found = fs::metadata(&path).map_err(failed(&path))?.len();
+        if found.to_string() != size {
+            let reason = format!("{name} has {found} bytes, and not {size}");
+            return Err(StoreError::Corrupted { reason });
+        }
+    }
+    Ok(())
+}
+
+/// Reads every row of a copy with its checksum, and checks that its entries give the log's root.
+pub(crate) fn check_whole(
+    copy: &Path,
+    end: &v1::Predecessor,
+    step: impl Fn(),
+) -> Result<(), StoreError> {
+    database::read_all_at(copy, &step)?;
+    let log = EndedLog::open(copy, end)?;
+
+    let mut tree = Frontier::<LogHash>::default();
+    loop {
+        let next = EntryIndex(logs::start(end.size) + tree.size());
+        let entries = listing::entries(&*log.state, next, EntryIndex(end.size), ENTRIES_AT_ONCE)?;
+        if entries.is_empty() {
+            break;
+        }
+        entries
+            .iter()
+            .for_each(|entry| tree.push(LogHash::leaf(entry), |_, _| ()));
+        step();
+    }
+
+    if tree.root().0[..] == end.root {
+        return Ok(());
+    }
+    let reason = "its entries do not give the log's root".to_owned();
+    Err(StoreError::Corrupted { reason })
+}
+
+fn copy_file(from: &Path, to: &Path, step: impl Fn()) -> io::Result<()> {
+    let (mut from, mut to) = (File::open(from)?, File::create_new(to)?);
+    while io::copy(&mut (&mut from).take(CHUNK_BYTES), &mut to)? > 0 {
+        step();
+    }
+    to.sync_all()
+}
+
+fn write_new(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = File::create_new(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    durable::sync_parent(path)
+}
+
+fn has_changed_lately(folder: &Path) -> bool {
+    let age = |entry: fs::DirEntry| entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+    let files = fs::read_dir(folder).into_iter().flatten().flatten();
+    files.filter_map(age).any(|age| age < WRITER_TIMEOUT)
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> StoreError {
+    move |source| StoreError::File {
+        action: "using",
+        path: path.to_owned(),
+        source,
+    }
+}

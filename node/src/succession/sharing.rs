@@ -1,0 +1,339 @@
+//! Moves ended logs to the shared directory, and serves them from there.
+//!
+//! | an ended log is | the node |
+//! |---|---|
+//! | only here | copies it, unless another node is doing that |
+//! | here and shared | deletes its own copy, if it is told to, a backup reaches past the log's end, and it has read all of the shared one |
+//! | only shared | serves it from there |
+//!
+//! One task probes the directory and attaches logs, and another copies and deletes. Nothing waits for
+//! either, so a mount that hangs is a health problem, and makes only its own logs unavailable.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::PathBuf,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+use proofline_ledger::listing;
+use proofline_proto::{backoff::Backoff, durable, logs, v1};
+use tokio::task::spawn_blocking;
+
+use crate::{
+    config::SharedLogs,
+    context::NodeContext,
+    storage::state::{
+        EndedLogs, StoreError,
+        shared_dir::{MARKER, SharedDir, check_whole},
+    },
+};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_mins(2));
+/// An attached log is looked at again after this time.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(20);
+/// A copy or a check hangs if it makes no progress for this long. A bucket uploads a file at its sync.
+const STALL_TIMEOUT: Duration = Duration::from_mins(10);
+/// In the data directory: the shared directory, once this node has seen its marker.
+const SEEN: &str = "shared-logs";
+
+/// What the two tasks have found. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct SharingStatus(Arc<Mutex<Found>>);
+
+#[derive(Debug, Default)]
+struct Found {
+    shared: Option<PathBuf>,
+    /// The logs before this one were probed.
+    probed: u32,
+    outage: Option<String>,
+    /// By log.
+    damage: BTreeMap<u32, String>,
+    failure: Option<String>,
+    /// When the copy or the check that is running last made progress.
+    working_since: Option<Instant>,
+}
+
+impl SharingStatus {
+    pub(crate) fn new(settings: Option<&SharedLogs>) -> Self {
+        let shared = settings.map(|it| it.directory.clone());
+        Self(Arc::new(Mutex::new(Found {
+            shared,
+            ..Found::default()
+        })))
+    }
+
+    /// Returns whether a log that this node lacks is, or may be, in its shared directory.
+    pub(crate) fn may_have(&self, log: u32, members: &[v1::NodeStatus]) -> bool {
+        let found = self.lock();
+        let is_unknown = log >= found.probed || found.outage.is_some();
+        let is_shared = members.iter().any(|it| it.shared_logs.contains(&log));
+        found.shared.is_some() && (is_unknown || is_shared)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Found> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl NodeContext {
+    /// Returns what is wrong with the shared directory, and the remedy. Does not use the mount.
+    pub(crate) fn sharing_problem(&self) -> Option<String> {
+        let found = self.sharing.lock();
+        let shared = found.shared.as_ref()?.display();
+        let is_stalled = found
+            .working_since
+            .is_some_and(|it| it.elapsed() > STALL_TIMEOUT);
+
+        if is_stalled || self.state.ended().shared().is_hanging() {
+            return Some(format!("{shared} does not answer: repair its mount"));
+        }
+        let damage = found.damage.values().next();
+        found
+            .outage
+            .as_ref()
+            .or(damage)
+            .or(found.failure.as_ref())
+            .cloned()
+    }
+
+    /// Returns whether anything but this node's shared directory has a log.
+    fn is_kept_elsewhere(&self, log: u32) -> bool {
+        let servers = self.log_servers.current();
+        let has_own_copy =
+            |it: &v1::NodeStatus| it.ended_logs.contains(&log) && !it.shared_logs.contains(&log);
+        servers.iter().any(|it| it.log == log) || self.probed_members().iter().any(has_own_copy)
+    }
+
+    /// Adds the ends of the logs that have ended since the last call.
+    async fn read_ends(&self, ends: &mut Vec<v1::Predecessor>) {
+        let state = self.state.view();
+        let first = u32::try_from(ends.len()).unwrap_or(u32::MAX);
+        if first < state.log() {
+            let read = move || {
+                let end = |log| Some(*listing::genesis(&*state, log + 1).ok()??.predecessor?);
+                Vec::from_iter((first..state.log()).map_while(end))
+            };
+            ends.extend(spawn_blocking(read).await.unwrap_or_default());
+        }
+    }
+}
+
+/// What the tasks need on a blocking thread. It keeps no database of the node open.
+#[derive(Clone)]
+struct Sharing {
+    shared: SharedDir,
+    ended: EndedLogs,
+    status: SharingStatus,
+    seen: PathBuf,
+    writer: String,
+}
+
+impl Sharing {
+    fn new(context: &NodeContext, settings: &SharedLogs) -> Self {
+        Self {
+            shared: SharedDir(settings.directory.clone()),
+            ended: context.state.ended().clone(),
+            status: context.sharing.clone(),
+            seen: context.data_dir.join(SEEN),
+            writer: context.directories.own().to_owned(),
+        }
+    }
+
+    /// Refuses a directory that is missing, or that has lost its marker, as a mount point does.
+    fn check_mount(&self) -> Result<(), String> {
+        let path = self.shared.0.display().to_string();
+        let is_marked = self.shared.is_marked().map_err(|error| {
+            format!("the shared directory {path} cannot be read ({error}): mount it")
+        })?;
+        let was_marked = fs::read_to_string(&self.seen).is_ok_and(|it| it == path);
+
+        match (is_marked, was_marked) {
+            (false, true) => Err(format!(
+                "the shared directory {path} lacks the file {MARKER}: mount it. If it is lost for \
+                 good, create that file, and see docs/operating/end-a-log.md#rebuild-a-shared-log"
+            )),
+            (true, false) => durable::replace(&self.seen, path.as_bytes())
+                .map_err(|error| format!("cannot write {}: {error}", self.seen.display())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Attaches a log, and returns its problem. It `is_needed` if nothing else has it.
+    fn attach(&self, end: &v1::Predecessor, is_needed: bool) -> Option<String> {
+        let (log, path) = (logs::log_of(end.size), self.shared.0.display());
+        let damaged = match self.ended.shared().attach(&self.shared, end) {
+            Ok(damaged) => damaged,
+            Err(error) => return Some(format!("log {log} cannot be read in {path}: {error}")),
+        };
+
+        let damage = damaged.first().map(|(copy, reason)| {
+            format!(
+                "{} is damaged ({reason}): delete that folder",
+                copy.display()
+            )
+        });
+        let is_lost = is_needed && self.ended.shared().copy_of(log).is_none();
+        let remedy = is_lost.then(|| {
+            format!(
+                "{path} has no intact copy of log {log}: run `proofline-node recover shared-log \
+                 --log {log} --backup BACKUP --shared-logs {path}`"
+            )
+        });
+        let problems: Vec<_> = damage.into_iter().chain(remedy).collect();
+        (!problems.is_empty()).then(|| problems.join(". "))
+    }
+
+    fn probe(&self, due: &[(v1::Predecessor, bool)]) {
+        let attached = self.ended.shared();
+        attached.set_probing(true);
+        let outage = self.check_mount().err();
+
+        if outage.is_some() {
+            attached.detach_all();
+        } else {
+            attached.close_unused();
+            for (end, is_needed) in due {
+                let problem = self.attach(end, *is_needed);
+                attached.set_probing(true);
+
+                let (log, mut found) = (logs::log_of(end.size), self.status.lock());
+                found.probed = found.probed.max(log + 1);
+                found.damage.remove(&log);
+                found.damage.extend(problem.map(|it| (log, it)));
+            }
+        }
+
+        self.status.lock().outage = outage;
+        attached.set_probing(false);
+    }
+
+    /// Takes a log of which this node has a finished copy as far as it can go.
+    fn advance(&self, end: &v1::Predecessor, may_delete: bool) -> Result<(), StoreError> {
+        let log = logs::log_of(end.size);
+        let Some(own) = self.ended.shareable(log) else {
+            return Ok(());
+        };
+        let step = || self.status.lock().working_since = Some(Instant::now());
+        let shared_copy = || {
+            self.attach(end, false);
+            self.ended.shared().copy_of(log)
+        };
+
+        step();
+        let is_busy = self.shared.clean(end, &self.writer).unwrap_or(true);
+        if shared_copy().is_none() && !is_busy {
+            let is_wanted = || shared_copy().is_none();
+            self.shared
+                .add((&own, end), &self.writer, is_wanted, step)?;
+            tracing::info!(log, "an ended log is in the shared directory");
+        }
+
+        let Some(copy) = shared_copy().filter(|_| may_delete) else {
+            return Ok(());
+        };
+        check_whole(&copy, end, step).inspect_err(|error| {
+            if matches!(error, StoreError::Corrupted { .. }) {
+                self.ended.shared().note_damage(&copy, error.to_string());
+            }
+        })?;
+        self.ended.delete_own(log)?;
+        tracing::info!(log, "deleted this node's copy of a shared log");
+        Ok(())
+    }
+}
+
+/// Watches the shared directory, and attaches the logs in it.
+pub(crate) async fn attach_logs(context: NodeContext, settings: SharedLogs) {
+    let sharing = Sharing::new(&context, &settings);
+    let mut ends = Vec::new();
+    let mut checked_at = BTreeMap::<u32, Instant>::new();
+
+    loop {
+        context.read_ends(&mut ends).await;
+        let ended = context.state.ended();
+        let (own, attached) = (
+            ended.own(context.state.view().log()),
+            ended.shared().served(),
+        );
+
+        let mut due = Vec::new();
+        for (log, end) in (0..).zip(&ends) {
+            let is_settled =
+                attached.contains(&log) && !sharing.status.lock().damage.contains_key(&log);
+            if !is_settled
+                || checked_at
+                    .get(&log)
+                    .is_none_or(|it| it.elapsed() > RECHECK_INTERVAL)
+            {
+                checked_at.insert(log, Instant::now());
+                due.push((
+                    end.clone(),
+                    !own.contains(&log) && !context.is_kept_elsewhere(log),
+                ));
+            }
+        }
+
+        let sharing = sharing.clone();
+        drop(spawn_blocking(move || sharing.probe(&due)).await);
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Copies this node's ended logs to the shared directory, and deletes them if it is told to.
+pub(crate) async fn move_logs(context: NodeContext, settings: SharedLogs) {
+    let sharing = Sharing::new(&context, &settings);
+    let mut ends = Vec::new();
+    let mut cleaned = Vec::new();
+    let mut backoff = BACKOFF;
+
+    loop {
+        // Members take turns, so that most find that another is at work.
+        let members = context.peers.members();
+        let rank = members.range(..context.peers.node_id()).count();
+        tokio::time::sleep(INTERVAL * (1 + u32::try_from(rank).unwrap_or(0))).await;
+
+        context.read_ends(&mut ends).await;
+        let records = context.backup_records.all();
+        let backed_up = records.iter().map(|it| it.size).max().unwrap_or(0);
+        // A payload of an early release may still need its entry to be copied.
+        let deletes = settings.deletes_own_copies && context.payloads.vault().is_backfilled();
+        let attached = context.state.ended().shared().served();
+
+        let mut failure = None;
+        for (log, end) in (0..).zip(&ends) {
+            let may_delete = deletes && backed_up > logs::first(log + 1);
+            let is_done = attached.contains(&log) && cleaned.contains(&log) && !may_delete;
+            if is_done || context.state.ended().shareable(log).is_none() {
+                continue;
+            }
+
+            let (sharing, end) = (sharing.clone(), end.clone());
+            let advance = move || {
+                let advanced = sharing
+                    .check_mount()
+                    .map(|()| sharing.advance(&end, may_delete));
+                sharing.status.lock().working_since = None;
+                advanced
+            };
+            match spawn_blocking(advance).await {
+                Ok(Ok(Ok(()))) if !cleaned.contains(&log) => cleaned.push(log),
+                Ok(Ok(Err(error))) => {
+                    failure = Some(format!(
+                        "log {log} stays on this node ({error}): check that the shared directory is \
+                         writable, and has room"
+                    ));
+                }
+                _ => (),
+            }
+        }
+
+        sharing.status.lock().failure.clone_from(&failure);
+        match failure {
+            Some(_) => tokio::time::sleep(backoff.next_delay()).await,
+            None => backoff.reset(),
+        }
+    }
+}
