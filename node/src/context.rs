@@ -9,6 +9,7 @@ pub(crate) mod read_barrier;
 mod readers;
 mod redundancy;
 mod retention;
+mod sharing_status;
 mod vitals;
 mod waiters;
 
@@ -25,7 +26,7 @@ pub(crate) use self::{
 };
 pub use self::{
     forward_limiter::ForwardLimiter, log_servers::LogServers, query_limiter::QueryLimiter,
-    readers::RecentReaderCache, waiters::ApplyWaiters,
+    readers::RecentReaderCache, sharing_status::SharingStatus, waiters::ApplyWaiters,
 };
 use crate::checkpoint::{gossip::CheckpointGossip, pending::PendingCheckpoints};
 use crate::{
@@ -63,7 +64,7 @@ pub struct NodeContext {
     /// The data directory.
     pub data_dir: Arc<std::path::Path>,
     /// The state of the shared directory for ended logs.
-    pub sharing: crate::succession::sharing::SharingStatus,
+    pub sharing: SharingStatus,
     /// The number of entries at which a log should be ended.
     pub log_end_due: u64,
     /// The replicated state.

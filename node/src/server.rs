@@ -42,6 +42,7 @@ use crate::{
     config::Config,
     context::{
         ApplyWaiters, ForwardLimiter, LogServers, NodeContext, QueryLimiter, RecentReaderCache,
+        SharingStatus,
     },
     failure::{self, Failure, FailureReporter, FailureWatch},
     genesis,
@@ -283,7 +284,7 @@ impl Node {
             origin: config.genesis.origin.as_str().into(),
             commit,
             data_dir: config.data_dir.as_path().into(),
-            sharing: crate::succession::sharing::SharingStatus::new(config.shared_logs.as_ref()),
+            sharing: SharingStatus::new(config.shared_logs.as_ref()),
             log_end_due: config.log_end_due,
             state,
             progress,

@@ -16,6 +16,7 @@
 mod attached_logs;
 mod database;
 mod directory;
+mod ended_log;
 mod ended_logs;
 mod error;
 mod leases;
@@ -52,7 +53,8 @@ pub(crate) use self::{
 };
 pub use self::{
     database::{FrozenState, StateDb, Successor},
-    ended_logs::{EndedLog, EndedLogs},
+    ended_log::EndedLog,
+    ended_logs::EndedLogs,
     error::StoreError,
     position::AppliedPosition,
     received_files::ReceivedFiles,

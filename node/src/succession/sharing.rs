@@ -13,7 +13,6 @@ use std::{
     collections::BTreeMap,
     fs,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -23,7 +22,7 @@ use tokio::task::spawn_blocking;
 
 use crate::{
     config::SharedLogs,
-    context::NodeContext,
+    context::{NodeContext, SharingStatus},
     storage::state::{
         EndedLogs, StoreError,
         shared_dir::{MARKER, SharedDir, check_whole},
@@ -34,71 +33,10 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_mins(2));
 /// An attached log is looked at again after this time.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(20);
-/// A copy or a check hangs if it makes no progress for this long. A bucket uploads a file at its sync.
-const STALL_TIMEOUT: Duration = Duration::from_mins(10);
 /// In the data directory: the shared directory, once this node has seen its marker.
 const SEEN: &str = "shared-logs";
 
-/// What the two tasks have found. Clones share it.
-#[derive(Clone, Debug, Default)]
-pub struct SharingStatus(Arc<Mutex<Found>>);
-
-#[derive(Debug, Default)]
-struct Found {
-    shared: Option<PathBuf>,
-    /// The logs before this one were probed.
-    probed: u32,
-    outage: Option<String>,
-    /// By log.
-    damage: BTreeMap<u32, String>,
-    failure: Option<String>,
-    /// When the copy or the check that is running last made progress.
-    working_since: Option<Instant>,
-}
-
-impl SharingStatus {
-    pub(crate) fn new(settings: Option<&SharedLogs>) -> Self {
-        let shared = settings.map(|it| it.directory.clone());
-        Self(Arc::new(Mutex::new(Found {
-            shared,
-            ..Found::default()
-        })))
-    }
-
-    /// Returns whether a log that this node lacks is, or may be, in its shared directory.
-    pub(crate) fn may_have(&self, log: u32, members: &[v1::NodeStatus]) -> bool {
-        let found = self.lock();
-        let is_unknown = log >= found.probed || found.outage.is_some();
-        let is_shared = members.iter().any(|it| it.shared_logs.contains(&log));
-        found.shared.is_some() && (is_unknown || is_shared)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Found> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl NodeContext {
-    /// Returns what is wrong with the shared directory, and the remedy. Does not use the mount.
-    pub(crate) fn sharing_problem(&self) -> Option<String> {
-        let found = self.sharing.lock();
-        let shared = found.shared.as_ref()?.display();
-        let is_stalled = found
-            .working_since
-            .is_some_and(|it| it.elapsed() > STALL_TIMEOUT);
-
-        if is_stalled || self.state.ended().shared().is_hanging() {
-            return Some(format!("{shared} does not answer: repair its mount"));
-        }
-        let damage = found.damage.values().next();
-        found
-            .outage
-            .as_ref()
-            .or(damage)
-            .or(found.failure.as_ref())
-            .cloned()
-    }
-
     /// Returns whether anything but this node's shared directory has a log.
     fn is_kept_elsewhere(&self, log: u32) -> bool {
         let servers = self.log_servers.current();

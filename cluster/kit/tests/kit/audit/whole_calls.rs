@@ -16,7 +16,9 @@ const RECORDS_MAX: u64 = 600;
 const RULES: &str = r#"@id("no-payments-at-gateways") @containment("deny") @severity("high")
 forbid(principal, action in Action::"intent", resource) when { context.tool == "pay" && context.vantage == "gateway_observed" };
 @id("limit") @containment("deny") @severity("high")
-forbid(principal, action in Action::"intent", resource) when { context.tool == "probe" && context.session_records > 600 };"#;
+forbid(principal, action in Action::"intent", resource) when { context.tool == "probe" && context.session_records > 600 };
+@id("keep-facts") @containment("alert") @severity("low")
+forbid(principal, action in Action::"intent", resource) when { context.tool == "probe" };"#;
 
 const PROTOCOLS: [&str; 3] = ["hook", "mcp", "http"];
 
@@ -322,10 +324,7 @@ async fn incident_reaches_until_its_release() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pack_has_the_settings_in_force() {
     let scene = Scene::on(Kit::start());
-    scene.sign(
-        "alice, bob",
-        "payload retention set --days 400 --reason policy",
-    );
+    scene.sign("alice, bob", "payload retention set 400 --reason policy");
     let start = scene.sign("alice", "agent purpose declare any");
 
     expect(

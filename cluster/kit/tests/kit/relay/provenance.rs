@@ -236,7 +236,7 @@ async fn annotations_set_taint_and_tier_without_a_map() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn search_and_erasure_name_the_entry_that_quotes_a_text() {
-    let relayed = office("");
+    let relayed = office("content = \"all\"");
     read_inbox(&relayed, "s").await;
     let held = send(&relayed, "s", "eve@evil.example").await["index"].clone();
     let found = |it: &RelayFixture| {

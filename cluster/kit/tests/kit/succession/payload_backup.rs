@@ -411,10 +411,8 @@ async fn run_reads_old_entries_only_if_it_cannot_trust_its_summary() {
     let (address, keys) = (backup.kit.path("backup"), backup.kit.path("keys"));
     let summary = backup.path("keys/history-summary");
 
-    // Adds a person, erases them, and returns the bytes of entries that the run which destroys their keys reads.
-    let erase_and_run = async |backup: &mut PayloadBackup, person: &str| -> u64 {
-        backup.add(person).await;
-        backup.update();
+    // Returns the bytes of entries that the run which destroys a person's keys reads.
+    let erase_and_run = |backup: &PayloadBackup, person: &str| -> u64 {
         let erasure = ["payload", "erase", "--session", person, "--ground", "test"];
         backup
             .kit
@@ -431,25 +429,29 @@ async fn run_reads_old_entries_only_if_it_cannot_trust_its_summary() {
             .unwrap()
     };
 
-    for log in 0..2 {
-        for number in 0..10 {
-            backup.add(&format!("kept-{log}-{number}")).await;
-        }
-        backup.kit.end_log();
+    for person in ["first", "second", "third", "fourth"] {
+        backup.add(person).await;
     }
-    let whole = erase_and_run(&mut backup, "first").await;
+    backup.update();
+    for number in 0..40 {
+        backup.add(&format!("kept-{number}")).await;
+    }
+    backup.kit.end_log();
+    backup.update();
+
+    let whole = erase_and_run(&backup, "first");
     let older = fs::read(&summary).unwrap();
-    let routine = erase_and_run(&mut backup, "second").await;
+    let routine = erase_and_run(&backup, "second");
     assert!(routine < whole / 2, "{routine} of {whole}");
 
     // As after runs of a release that keeps no summary.
     backup.kit.end_log();
     fs::write(&summary, &older).unwrap();
-    assert!(erase_and_run(&mut backup, "third").await < whole);
+    assert!(erase_and_run(&backup, "third") < whole / 2);
 
     let mut damaged = older;
     *damaged.last_mut().unwrap() ^= 1;
     fs::write(&summary, damaged).unwrap();
-    assert!(erase_and_run(&mut backup, "fourth").await > whole);
-    assert_eq!(backup.decryptable("backup").len(), 60);
+    assert!(erase_and_run(&backup, "fourth") > whole);
+    assert_eq!(backup.decryptable("backup").len(), 120);
 }

@@ -55,7 +55,7 @@ impl Shelf {
     /// Returns the sessions whose secrets a search finds.
     fn found(&self) -> Vec<String> {
         let result = self.kit.of_tenant(&["search", "secret of"]);
-        let session = |it: &Value| it["session_id"].as_str().unwrap().to_owned();
+        let session = |it: &Value| it["session"].as_str().unwrap().to_owned();
         result["matches"]
             .as_array()
             .unwrap()
