@@ -12,6 +12,7 @@ pub(crate) mod refusal;
 pub(crate) mod renewal;
 pub(crate) mod retry;
 pub(crate) mod slow_call;
+pub(crate) mod tls_files;
 pub(crate) mod transport;
 
 pub use certificate::{OwnCertificate, RenewalError};

@@ -108,6 +108,7 @@ impl NodeContext {
         let vault = self.payloads.vault();
         let leadership = *self.leadership.borrow();
         let clock = self.clock.borrow().now();
+        let clients_at_risk = self.clients_at_risk.borrow().len();
 
         Vitals {
             has_begun: self.has_begun(),
@@ -131,7 +132,7 @@ impl NodeContext {
             committed_ahead_ns: i128::from(progress.last_committed.0) - i128::from(time::unix_ns()),
             damaged_payloads: self.payloads.damaged(),
             has_payload_room: vault.available_bytes().is_ok_and(|bytes| bytes > 0),
-            clients_at_risk: self.clients_at_risk.borrow().len(),
+            clients_at_risk,
             sharing_problem: self.sharing_problem(),
             overlong_log: Some(progress.tree_size.leaves()).filter(|it| *it >= self.log_end_due),
             retention_pause: vault.retention_clock().pause(),

@@ -18,6 +18,7 @@ mod evidence_file;
 mod former_nodes;
 mod fuzzing;
 mod html_report;
+mod later_entries;
 mod lineage;
 mod naive;
 mod notes;

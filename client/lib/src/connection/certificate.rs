@@ -22,7 +22,7 @@ use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 
-use crate::connection::{fault::Fault, profile::TlsFiles, transport::roots};
+use crate::connection::{fault::Fault, profile::TlsFiles, tls_files::roots};
 
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const END: &str = "-----END CERTIFICATE-----";

@@ -22,8 +22,8 @@ use proofline_proto::{
     user_agent,
     v1::{self, control_client::ControlClient},
 };
-use rustls::{ClientConfig, RootCertStore, client::Resumption, crypto::ring, version::TLS13};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _};
+use rustls::{ClientConfig, client::Resumption, crypto::ring, version::TLS13};
+use rustls_pki_types::{PrivateKeyDer, ServerName, pem::PemObject as _};
 use thiserror::Error;
 use tokio::{
     io::AsyncBufReadExt as _,
@@ -33,11 +33,13 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::Channel;
 use tower::service_fn;
 
+pub use crate::connection::tls_files::TlsError;
 use crate::connection::{
     certificate::OwnCertificate,
     coalescing::CoalescingStream,
     fault::Fault,
     profile::{ChannelKind, Endpoint, TlsFiles},
+    tls_files::{certificates, roots},
 };
 
 const ALPN: &[u8] = b"h2";
@@ -53,30 +55,6 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Enough for a window of full batches without waiting for the receiver.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-
-/// An error loading the TLS files.
-#[derive(Debug, Error)]
-pub enum TlsError {
-    /// A file cannot be read, or has no PEM section of the expected kind.
-    #[error("cannot read {path}: {source}")]
-    Pem {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: rustls_pki_types::pem::Error,
-    },
-    /// The TLS library rejects a file's content.
-    #[error("cannot use {path}: {source}")]
-    Refused {
-        /// The file.
-        path: PathBuf,
-        /// The library's error.
-        source: rustls::Error,
-    },
-    /// An `https://` endpoint has no TLS files.
-    #[error("endpoint {0} needs certificate files")]
-    Missing(String),
-}
 
 /// An error connecting to a node.
 #[derive(Debug, Error)]
@@ -305,27 +283,6 @@ fn client_config(files: &TlsFiles) -> Result<ClientConfig, TlsError> {
     config.resumption = Resumption::disabled();
     config.alpn_protocols = vec![ALPN.to_vec()];
     Ok(config)
-}
-
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    read_lines(path)
-        .map_err(rustls_pki_types::pem::Error::Io)
-        .and_then(|pem| CertificateDer::pem_slice_iter(&pem).collect())
-        .map_err(|source| TlsError::Pem {
-            path: path.to_owned(),
-            source,
-        })
-}
-
-pub(crate) fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
-    let mut store = RootCertStore::empty();
-    for certificate in certificates(path)? {
-        store.add(certificate).map_err(|source| TlsError::Refused {
-            path: path.to_owned(),
-            source,
-        })?;
-    }
-    Ok(store)
 }
 
 #[cfg(test)]
