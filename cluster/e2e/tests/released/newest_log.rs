@@ -70,10 +70,11 @@ async fn released_programs_work_on_apply_version_6() {
     assert_backup_works(&mixed);
     assert_feed_works(&mixed);
     assert_verifier_works(&mixed);
-    assert_release_sees_approvals_end_at_a_loss(&mut mixed).await;
 
     let status = mixed.done(&today("proofline"), "cluster status");
     assert_eq!(status["status"]["apply_version"], APPLY_VERSION);
+
+    assert_release_sees_approvals_end_at_a_loss(&mut mixed).await;
     mixed.cluster.stop_all().await.unwrap();
 }
 
@@ -280,6 +281,7 @@ async fn assert_release_sees_approvals_end_at_a_loss(mixed: &mut Mixed) {
     };
     assert!(count_holding(mixed) > 0);
 
+    run_released(mixed, "backup backup --payloads --keys backup-keys");
     mixed.cluster.stop_all().await.unwrap();
     let (node, _) = mixed.cluster.add_node().unwrap();
     let root = mixed.cluster.plan.root.clone();
@@ -305,5 +307,4 @@ async fn assert_release_sees_approvals_end_at_a_loss(mixed: &mut Mixed) {
     )
     .unwrap();
     assert_eq!(count_holding(mixed), 0);
-    run_released(mixed, "backup backup");
 }
