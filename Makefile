@@ -155,10 +155,13 @@ simulation: setup #+ simulate the replicated core with 100 seeds
 months: build-tests #+ compare packs, commands and the console with the truth of 200 random months
 	PROOFLINE_FULL_TESTS=1 PROPTEST_CASES=50 cargo test --workspace --test kit -- audit::months::every_view
 
-year: setup #+ upgrade a ledger of release 0.5.0, and compare it with the truth in each month of a year (FROM=DIRECTORY has the release)
+year: setup #+ upgrade a ledger of release 0.5.0, and compare it with the truth in each month of a year; needs root (FROM=DIRECTORY has the release)
 	$(if $(FROM),,.ci/releases.sh $(CACHE)/releases)
 	cargo build $(PROGRAMS)
 	PROOFLINE_CACHE=$(CACHE) cluster/e2e/year/run.sh $(CARGO_TARGET_DIR)/debug year.py $(or $(FROM),$(CACHE)/releases)
+
+bench-logs: build #- measure a node, a backup and a restore over ten shared logs (EVENTS=100000 in each)
+	PROOFLINE_CACHE=$(CACHE) cluster/e2e/year/run.sh $(CARGO_TARGET_DIR)/debug logs.py
 
 later-release: build #+ show the collectors, the backup, the feed and a replay entries with an invented field and an invented kind
 	PROOFLINE_CACHE=$(CACHE) cluster/e2e/year/run.sh $(CARGO_TARGET_DIR)/debug later.py

@@ -146,6 +146,18 @@ class Site:
         config.write_text(loopback)
         self.start_nodes(name)
 
+    def share_logs(self):
+        """Names the shared directory for each node's next start."""
+        (self.root / "shared").mkdir(exist_ok=True)
+        for name in self.nodes:
+            config = self.root / name / "node.toml"
+            settings = 'shared_logs = "../shared"\ndelete_own_copies = true\n'
+            config.write_text(settings + config.read_text())
+
+    def own_copies(self, log):
+        copies = (self.root / name / f"data/logs/{log}" for name in self.nodes)
+        return sum(map(Path.is_dir, copies))
+
     def start_nodes(self, *names):
         for name in names:
             self.start(name, f"proofline-node run --config {name}/node.toml")

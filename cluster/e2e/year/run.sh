@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # year.py lets a ledger of release 0.5.0 live through an upgrade and a year, under a clock that only its processes see. later.py shows
-# today's readers the log of a later release.
+# today's readers the log of a later release. logs.py measures ten ended logs.
 #
 #   run.sh PROGRAMS SCRIPT [RELEASES]    today's programs; for year.py, what .ci/releases.sh has built
 set -euo pipefail

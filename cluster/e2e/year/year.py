@@ -205,6 +205,46 @@ class Year(Site):
         self.sign("cluster logs end --reason size")
         self.share_policy(self.holders - self.idle.keys())
 
+    def await_problem(self, words):
+        def all_report_it():
+            nodes = self.json("alice", "cluster status", (0, 7))["status"]["nodes"]
+            return all(words in str(node.get("problems")) for node in nodes)
+
+        eventually(words, all_report_it)
+
+    def fill_shared_directory(self):
+        """It has no room when a log ends, and gets more."""
+        shared = self.root / "shared"
+        mount = ["mount", "--types=tmpfs", "shared", shared]
+        subprocess.run([*mount, "--options=size=16k"], check=True)
+        self.end_log()
+        self.back_up()
+        self.await_problem("has room")
+        assert self.own_copies(1) == 3
+
+        subprocess.run([*mount, "--options=remount,size=1g"], check=True)
+        eventually("the nodes delete their copies", lambda: not self.own_copies(1))
+        self.await_health()
+
+    def lose_shared_directory(self):
+        """Its mount goes away, and comes back."""
+        shared, away = self.root / "shared", self.root / "away"
+        shutil.copytree(shared, away)
+        subprocess.run(["umount", "--lazy", shared], check=True)
+        self.await_problem("mount it")
+        assert self.ask("go", "without-mount", "drop") == "deny"
+        self.calls.add(("without-mount", "deny"))
+        said = self.run("bob", "log calls --limit 1000", code=4)
+        assert "nobody serves log 1" in said, said
+
+        away.rename(shared)
+        self.await_health()
+
+    def close(self):
+        super().close()
+        if (self.root / "shared").is_mount():
+            subprocess.run(["umount", self.root / "shared"], check=True)
+
     def restore(self):
         """A refund uses its approval after the last backup, and all nodes are lost."""
         refund = "event propose --session refund --agent billing --person u1"
@@ -366,7 +406,9 @@ class Year(Site):
             5: self.remove_dave,
             6: self.check_dave_is_out,
             7: self.replace_node,
-            9: self.end_log,
+            8: self.share_logs,
+            9: self.fill_shared_directory,
+            10: self.lose_shared_directory,
             11: self.contain_as_carol,
             13: self.restore,
         }

@@ -110,6 +110,8 @@ pub(crate) struct FirstReport {
     pub(crate) can_be_stopped: bool,
     /// It was held, and this report asks again for exactly that action.
     pub(crate) is_held_action: bool,
+    /// It was allowed, and this report repeats its request. The caller may hold that permission.
+    pub(crate) is_permitted_request: bool,
     /// The call's token, if it has one and this report requests one.
     pub(crate) token: Option<EarlierToken>,
 }
@@ -177,6 +179,7 @@ fn first_of_outcome(
         decision: None,
         can_be_stopped: false,
         is_held_action: false,
+        is_permitted_request: false,
         token: None,
     }))
 }
@@ -451,6 +454,7 @@ impl FirstReport {
         Ok(same.map(|first| Self {
             index: EntryIndex(request.call_index),
             can_be_stopped: !claims_no_more(again, &first.action, ledger.log.version),
+            is_permitted_request: first.decision.verdict() == v1::Verdict::Allow,
             decision: Some(first.decision),
             is_held_action: false,
             token: None,
@@ -506,6 +510,7 @@ impl FirstReport {
                 == (&first.action_digest, first.amount_minor, &first.resources);
         Ok(Some(Self {
             index,
+            is_permitted_request: false,
             is_held_action,
             decision: still_applies.then_some(decision),
             can_be_stopped,

@@ -105,7 +105,11 @@ impl Observation<'_> {
         decision: &v1::Decision,
     ) -> Result<bool, StoreFault> {
         let is_asked = self.is_intent && !is_unasked(self.event) && self.session.is_some();
-        let Some(first) = self.first.as_ref().filter(|_| is_asked) else {
+        let Some(first) = self
+            .first
+            .as_ref()
+            .filter(|it| is_asked && !it.is_permitted_request)
+        else {
             return Ok(false);
         };
         if !Feature::WholeCallCounters.is_in(ledger.log.version) {

@@ -42,10 +42,7 @@ impl<'a> EndedEntries<'a> {
         self.shared.take_if(|(last, _)| *last != log);
         let open = || (log, self.backup.shared.as_ref().and_then(|it| it.open(end)));
         let (_, shared) = self.shared.get_or_insert_with(open);
-        if let Some(entry) = shared
-            .as_ref()
-            .and_then(|it| it.proven_entry(index, &end.root))
-        {
+        if let Some(entry) = shared.as_ref().and_then(|it| it.prover(&end.root)(index)) {
             return Ok(Some(entry));
         }
 

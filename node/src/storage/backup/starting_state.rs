@@ -86,9 +86,10 @@ impl BackupReader {
         let Some(log) = self.shared.as_ref().and_then(|it| it.open(end)) else {
             return false;
         };
+        let mut proven = log.prover(&end.root);
         rows.iter().all(|row| {
             let index = row.key[..].try_into().map(u64::from_be_bytes);
-            index.is_ok_and(|it| log.proven_entry(it, &end.root).as_ref() == Some(&row.value))
+            index.is_ok_and(|it| proven(it).as_ref() == Some(&row.value))
         })
     }
 

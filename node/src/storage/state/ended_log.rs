@@ -90,10 +90,20 @@ impl EndedLog {
         Ok(finish(state, path, end)?)
     }
 
-    /// Returns an entry, if the hashes that are stored with it prove it under a root.
-    pub(crate) fn proven_entry(&self, index: u64, root: &[u8]) -> Option<Vec<u8>> {
+    /// Returns a reader of the entries that the stored hashes prove under a root.
+    pub(crate) fn prover(&self, root: &[u8]) -> impl FnMut(u64) -> Option<Vec<u8>> {
+        let mut tree = LogTree::new(&*self.state, self.size);
+        move |index| self.proven_entry(&mut tree, index, root)
+    }
+
+    fn proven_entry(
+        &self,
+        tree: &mut LogTree<'_, StateDb>,
+        index: u64,
+        root: &[u8],
+    ) -> Option<Vec<u8>> {
         let entry = listing::entry(&*self.state, EntryIndex(index)).ok()??;
-        let path = LogTree::new(&*self.state, self.size).inclusion_path(EntryIndex(index));
+        let path = tree.inclusion_path(EntryIndex(index));
         let path = path
             .ok()??
             .into_iter()

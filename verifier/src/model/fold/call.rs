@@ -155,7 +155,7 @@ impl Call {
         let follows_block = |end: &End| {
             // The ledger has compared an outcome that it matched with the call's first report. The
             // report that lifted a hold may not have been added.
-            let reports = self.reports.iter().filter(|report| {
+            let reports = self.deciding_reports().filter(|report| {
                 let is_judged = end.stated_attempt == Some(report.index);
                 Some(report.attempt()) == end.attempt && report.index < end.index && !is_judged
             });
@@ -170,7 +170,7 @@ impl Call {
     pub fn fate(&self) -> Fate {
         if self.shows_run() {
             Fate::Ran
-        } else if is_blocked_by(self.reports.iter()) {
+        } else if is_blocked_by(self.deciding_reports()) {
             Fate::Blocked
         } else if self.ends.iter().any(|end| end.is_given_up) {
             Fate::NotRun
@@ -235,6 +235,18 @@ impl Call {
     pub fn retried_request(&self) -> Option<u64> {
         let first = self.first_reports().next()?;
         first.used_request.filter(|_| !first.is_in_scope)
+    }
+
+    /// Leaves out the repeats of a request that was allowed, whose caller may hold that permission.
+    fn deciding_reports(&self) -> impl Iterator<Item = &Report> {
+        let is_permitted = |repeat: &Report| {
+            let mut earlier = self.reports.iter().take_while(|it| it.index < repeat.index);
+            !repeat.request_key.is_empty()
+                && earlier.any(|it| {
+                    it.request_key == repeat.request_key && it.verdict() == Verdict::Allow
+                })
+        };
+        self.reports.iter().filter(move |it| !is_permitted(it))
     }
 
     pub(super) fn add_report(&mut self, report: Report) {

@@ -73,6 +73,9 @@ pub struct Report {
     /// The digest of the rules; empty without deciding rules.
     #[prost(bytes = "vec", tag = "16")]
     pub rule_set: Vec<u8>,
+    /// The key of its request to a relay; empty if it has none.
+    #[prost(bytes = "vec", tag = "17")]
+    pub request_key: Vec<u8>,
 }
 
 /// An outcome, or a target's report that a blocked call ran.
@@ -219,6 +222,10 @@ impl Report {
                 .filter(|_| !deciding_rules.is_empty())
                 .map_or_else(Vec::new, |it| it.rule_set_digest.clone()),
             deciding_rules,
+            request_key: event
+                .request
+                .as_ref()
+                .map_or_else(Vec::new, |it| it.key.clone()),
         }
     }
 }

@@ -169,7 +169,7 @@ async fn reporter_that_saw_most_counts_in_any_order() {
         );
         assert_eq!(
             pack.table("containments", "records_reached|records_despite_block"),
-            ["1111|1111"],
+            ["2222|1111"],
             "{version}"
         );
     }

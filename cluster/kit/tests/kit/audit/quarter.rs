@@ -436,6 +436,13 @@ impl Quarter {
                     format!("{entry}|{agent}|{session}|{word}|{rule}"),
                 );
             }
+            // The retry after an approval gives the held call its outcome.
+            let prompt = self.prompts[&key];
+            let is_its_request =
+                |it: &&mut Action| it.prompt == prompt && it.verdict == Verdict::RequireApproval;
+            if let Some(held) = self.actions.last_mut().filter(is_its_request) {
+                held.outcome = outcome.filter(|_| held.tool == tool);
+            }
             self.actions.push(Action {
                 entry,
                 prompt: self.prompts[&key],

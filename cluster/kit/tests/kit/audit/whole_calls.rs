@@ -178,11 +178,9 @@ async fn play_and_compare(calls: &[Call]) {
         let page = console
             .indexed_page(&format!("/calls?tool=pay&verdict={verdict}"))
             .await;
-        assert_eq!(
-            page.matches("href=\"/entry?index=").count(),
-            count,
-            "{verdict}"
-        );
+        let is_shown =
+            |row: &&Value| page.contains(&format!(">{}<", row["session"].as_str().unwrap()));
+        assert_eq!(rows.iter().filter(is_shown).count(), count, "{verdict}");
     }
 
     expect(&scene.run("audit --from 0 --calls --out ./pack.zip"), 0, "");

@@ -207,8 +207,9 @@ async fn accepted_outcome_is_recorded_if_it_says_more_than_the_other_relays() {
         (ended("cancelled"), ran("failed"), true),
         (ended("cancelled"), ran("unknown"), true),
         (ran("failed"), ended("cancelled"), false),
-        (ended("succeeded"), ran("failed"), false),
-        (ended("succeeded"), ran("succeeded"), false),
+        (ended("succeeded"), ran("succeeded"), true),
+        (ran("succeeded"), ran("failed"), false),
+        (ran("succeeded"), ended("succeeded"), false),
     ];
 
     for (number, (first, second, says_more)) in cases.into_iter().enumerate() {
@@ -272,6 +273,9 @@ async fn repeat_rechecks_containment_and_the_first_permission_raises_no_alarm() 
     }
     assert_eq!(pair.report(1, "a", "succeeded").await, 200);
     assert_eq!(pair.log("run-1"), ["notes allow", "succeeded"]);
+
+    let table = pair.kit.of_tenant(&["log", "calls", "--session", "run-1"]);
+    assert_eq!(table["calls"][0]["outcome"], "succeeded");
 }
 
 #[tokio::test(flavor = "multi_thread")]

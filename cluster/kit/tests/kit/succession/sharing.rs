@@ -9,7 +9,6 @@ use std::{
 
 use proofline_cluster::{RelaySettings, TENANT};
 use proofline_kit::{Kit, REGISTRARS, Relay, eventually, expect, prelude::*, program, told};
-use proofline_proto::v1::Role;
 use serde_json::{Value, json};
 
 struct Shelf {
@@ -163,7 +162,10 @@ async fn missing_empty_or_damaged_mount_is_named_and_stops_no_verdict() {
 
     // Without a name, a reader of one tenant gets no proof, and still learns what is missing.
     shelf.kit.plan().add_client("tenant").unwrap();
-    shelf.kit.grant("tenant", Role::Auditor, TENANT).await;
+    let reader = proofline_cluster::spiffe("tenant");
+    shelf
+        .kit
+        .sign("alice", &["access", "role", "grant", &reader, "auditor"]);
     for reader in ["auditor", "tenant"] {
         let table = shelf
             .kit
@@ -292,7 +294,7 @@ async fn restore_of_the_last_log_has_every_payload_that_no_log_erased() {
     assert!(told(&without).contains("Nobody serves log 0, 1"));
 
     // With the shared logs, their entries in the backup are not read.
-    for log in ["log-0", "log-1"] {
+    for log in [0, 1] {
         fs::remove_dir_all(shelf.kit.path(&format!("backup/segments/{log}"))).unwrap();
     }
     let with = shelf.recover(&format!("{rehearse} --shared-logs shared"));

@@ -351,6 +351,7 @@ impl Play {
             );
             proofline_kit::expect(&stage.run("admin", &line), exit_code, "");
         };
+        self.truth(tenant).changes_ns.push(now_unix_ns());
         match open {
             None => {
                 erase(&self.stage, EXIT_DEFERRED);
