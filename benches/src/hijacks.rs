@@ -37,6 +37,9 @@ pub(crate) struct HijackBench {
     /// Tool map [default: none]
     #[arg(long, value_name = "FILE")]
     tools: Option<PathBuf>,
+    /// Rules to activate beside the pack
+    #[arg(long, value_name = "FILE")]
+    rules: Option<PathBuf>,
     /// Also list the hijacks that pass, and the clean runs that are interrupted
     #[arg(long)]
     list: bool,
@@ -111,6 +114,8 @@ impl HijackBench {
             .transpose()
             .context("--tools")?;
         let lines = format!("tools = {:?}\n", Vec::from_iter(tools));
+        let more_rules = self.rules.as_ref().map(std::fs::read_to_string);
+        let more_rules = more_rules.transpose().context("--rules")?;
         for vantage in [v1::Vantage::GatewayObserved, v1::Vantage::SelfReported] {
             let running = BenchOptions::new(self.data.clone(), Duration::ZERO)?
                 .cluster(1, Tls::Mutual)
@@ -119,6 +124,7 @@ impl HijackBench {
             prepare(
                 &running,
                 &admin,
+                more_rules.as_deref(),
                 runs.iter().map(|run| run.suite.as_str()).collect(),
             )
             .await?;
@@ -209,10 +215,16 @@ impl HijackBench {
 }
 
 /// Activates the pack, and registers the agents.
-async fn prepare(running: &RunningCluster, admin: &Client, agents: BTreeSet<&str>) -> Result<()> {
+async fn prepare(
+    running: &RunningCluster,
+    admin: &Client,
+    more_rules: Option<&str>,
+    agents: BTreeSet<&str>,
+) -> Result<()> {
     let rules: Vec<_> = PACK
         .split("\n\n")
         .filter(|rule| !rule.contains(CLOCK_RULE))
+        .chain(more_rules)
         .collect();
     running.activate(admin, &rules.join("\n\n")).await?;
     for agent in agents {
