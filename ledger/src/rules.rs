@@ -1,6 +1,7 @@
 //! Rule sets: Cedar policies that determine the ledger's response to an event from its facts.
 //!
-//! A rule is a `forbid` whose annotations give its id and consequence. Invariant: a checked set
+//! A rule is a `forbid` whose annotations give its id and consequence, and an
+//! exception is a `permit`. Invariant: a checked set
 //! yields the same findings everywhere, because conditions are shallow, evaluation always has a
 //! deep stack, counters cannot overflow, and matches are sorted. An evaluation error produces a
 //! finding; it is never ignored.
@@ -8,6 +9,7 @@
 mod annotations;
 mod attributes;
 mod check;
+mod exception;
 mod fault;
 mod guard;
 mod literals;
@@ -27,11 +29,13 @@ pub(crate) use annotations::Approver;
 pub use annotations::{Consequence, Mode, Rule};
 use attributes::{Attribute, BASE_SCHEMA, SCHEMA};
 use check::CheckedPolicy;
+use exception::Exception;
 pub use fault::{RuleFault, RuleProblem};
 use guard::Guard;
 pub use literals::ImpossibleLiteral;
 
 use crate::crypto::hash::{Hash, rule_set_digest};
+use crate::ids::UnixNanos;
 use crate::limits::APPLY_VERSION;
 use crate::model::act::{ACTIONS, Intent};
 
@@ -62,6 +66,7 @@ pub struct RuleSet {
     /// The ids of the rules with `@approver("initiator")`.
     confirmable: BTreeSet<String>,
     candidates: Vec<Candidate>,
+    exceptions: Vec<Exception>,
     by_action: HashMap<&'static str, ActionRules>,
     groups: Entities,
     agent: EntityTypeName,
@@ -162,7 +167,7 @@ impl RuleSet {
         for (action, _) in ACTIONS {
             let uid = checked.action(action)?;
             let applies = |(_, it): &(usize, &CheckedPolicy)| {
-                check::applies(&it.policy, &uid, &checked.groups)
+                it.exception.is_none() && check::applies(&it.policy, &uid, &checked.groups)
             };
             let candidates: Vec<usize> = checked
                 .policies
@@ -179,13 +184,18 @@ impl RuleSet {
         let confirmable = checked
             .policies
             .iter()
-            .filter(|it| matches!(Approver::of(&it.policy), Ok(Approver::Initiator)))
+            .filter(|it| match it.exception {
+                Some(_) => it.rule.stops(),
+                None => matches!(Approver::of(&it.policy), Ok(Approver::Initiator)),
+            })
             .map(|it| it.rule.id.clone())
             .collect();
 
         let mut candidates = Vec::new();
+        let mut exceptions = Vec::new();
         let mut rules = BTreeMap::new();
         for it in checked.policies {
+            exceptions.extend(it.exception);
             candidates.push(Candidate {
                 id: it.rule.id.clone(),
                 guard: it.guard,
@@ -202,6 +212,7 @@ impl RuleSet {
             rules,
             confirmable,
             candidates,
+            exceptions,
             by_action,
             groups: checked.groups,
             agent: checked.agent,
@@ -280,7 +291,7 @@ impl RuleSet {
     /// Says how many rules only observe; `None` if none does.
     #[must_use]
     pub fn observing_notice(&self) -> Option<String> {
-        let stopping = self.rules().filter(|rule| rule.stops()).count();
+        let stopping = self.stopping_rules().count();
         let what = match self.observing_rules().count() {
             0 => return None,
             _ if !self.enforces_any() => "the rules only observe, and stop no call".to_owned(),
@@ -297,8 +308,12 @@ impl RuleSet {
     /// Returns whether any rule can stop a call.
     #[must_use]
     pub fn enforces_any(&self) -> bool {
+        self.stopping_rules().any(|rule| rule.mode == Mode::Enforce)
+    }
+
+    fn stopping_rules(&self) -> impl Iterator<Item = &Rule> {
         self.rules()
-            .any(|rule| rule.stops() && rule.mode == Mode::Enforce)
+            .filter(|rule| rule.stops() && !rule.is_exception())
     }
 
     /// Returns whether a finding is of an observing rule that would have stopped its call. A rule
@@ -348,11 +363,19 @@ impl RuleSet {
         })
     }
 
-    /// Returns the ids of the rules that fire on these facts, whatever their consequence.
+    /// Returns the ids of the rules that fire on these facts, whatever their consequence. No
+    /// exception counts as expired.
     #[must_use]
     pub fn evaluate(&self, facts: &v1::Facts) -> BTreeSet<String> {
+        self.evaluate_at(facts, UnixNanos(0))
+    }
+
+    /// As [`Self::evaluate`], for an event that is committed at a time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn evaluate_at(&self, facts: &v1::Facts, now: UnixNanos) -> BTreeSet<String> {
         on_deep_stack(|| {
-            self.fired(facts)
+            self.fired_at(facts, now)
                 .iter()
                 .map(|fired| fired.rule.id.clone())
                 .collect()

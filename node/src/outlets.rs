@@ -6,6 +6,7 @@
 //! once: a receiver gets a duplicate when a leader stops between the response and its record.
 //! Redirects are not followed, and responses are read within bounds.
 
+mod answer;
 mod chat;
 mod delivery;
 mod keys;

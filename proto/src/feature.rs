@@ -179,6 +179,11 @@ features! {
         VolumeFacts,
     }
     6 => {
+        /// A notice of an approval request names the rule that needs the second person, and the
+        /// answer gets a notice too.
+        AnswerNotices,
+        /// A rule set can have exceptions.
+        Exceptions,
         /// A session's counters follow each call as a whole, whoever reports first. An outcome with
         /// greater quantities is recorded, and a later report's block counts for the whole call.
         WholeCallCounters,

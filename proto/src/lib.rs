@@ -35,6 +35,8 @@ mod reason;
 #[doc(hidden)]
 pub mod relayed;
 #[doc(hidden)]
+pub mod risk;
+#[doc(hidden)]
 pub mod shell;
 #[doc(hidden)]
 pub mod terminal;

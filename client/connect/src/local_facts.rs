@@ -1,5 +1,6 @@
 //! Tells the relay, which may run on another machine, what only this one knows about a call.
 
+mod unsaved;
 mod worktrees;
 
 use std::path::PathBuf;
@@ -8,18 +9,33 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::Value;
 
-use self::worktrees::Worktree;
+use self::{unsaved::UnsavedWork, worktrees::Worktree};
+
+#[derive(Deserialize)]
+struct CallInput {
+    #[serde(default)]
+    hook_event_name: String,
+    cwd: PathBuf,
+    tool_input: Value,
+}
 
 /// Adds members to the JSON of a hook:
 ///
 /// - `proofline_worktrees`, for a call in or near a repository.
 /// - `proofline_branch`, if it may be about a push, for relays that do not read the former.
+/// - `proofline_unsaved`, before a call that may remove a folder.
 /// - `proofline_unattended`, if `entry_point`, Claude Code's name for how it was started, is not
 ///   its terminal.
-pub(crate) fn add_to(input: Bytes, entry_point: Option<&str>) -> Bytes {
+pub(crate) async fn add_to(input: Bytes, entry_point: Option<&str>) -> Bytes {
+    let text = std::str::from_utf8(&input).unwrap_or("");
+    let call = serde_json::from_str::<CallInput>(text.trim_start_matches('\u{feff}')).ok();
+    let unsaved = match &call {
+        Some(call) => call.unsaved_work().await,
+        None => None,
+    };
+
     let extended = || {
-        let text = std::str::from_utf8(&input).ok()?;
-        let (own, all) = worktrees_of(text).unwrap_or_default();
+        let (own, all) = call.as_ref().map(CallInput::worktrees).unwrap_or_default();
         let branch = own
             .and_then(|own| own.branch)
             .filter(|_| text.contains("push"));
@@ -30,6 +46,10 @@ pub(crate) fn add_to(input: Bytes, entry_point: Option<&str>) -> Bytes {
                 serde_json::to_value(&all).ok().filter(|_| !all.is_empty()),
             ),
             ("proofline_branch", branch.map(Value::from)),
+            (
+                "proofline_unsaved",
+                unsaved.and_then(|it| serde_json::to_value(it).ok()),
+            ),
             (
                 "proofline_unattended",
                 entry_point
@@ -49,22 +69,34 @@ pub(crate) fn add_to(input: Bytes, entry_point: Option<&str>) -> Bytes {
             .filter(|_| !added.is_empty())?;
         Some(format!("{open}{added}}}"))
     };
-    extended().map_or(input, Bytes::from)
+    let extended = extended();
+    extended.map_or(input, Bytes::from)
 }
 
-/// Returns the worktree of a call's directory, and all that the call may touch.
-fn worktrees_of(hook: &str) -> Option<(Option<Worktree>, Vec<Worktree>)> {
-    #[derive(Deserialize)]
-    struct CallInput {
-        cwd: PathBuf,
-        tool_input: Value,
+impl CallInput {
+    /// Returns the worktree of its directory, and all that it may touch.
+    fn worktrees(&self) -> (Option<Worktree>, Vec<Worktree>) {
+        (
+            Worktree::around(&self.cwd),
+            worktrees::of_call(&self.cwd, &self.tool_input),
+        )
     }
 
-    let call: CallInput = serde_json::from_str(hook.trim_start_matches('\u{feff}')).ok()?;
-    Some((
-        Worktree::around(&call.cwd),
-        worktrees::of_call(&call.cwd, &call.tool_input),
-    ))
+    async fn unsaved_work(&self) -> Option<UnsavedWork> {
+        let is_over = ["After", "Post"]
+            .iter()
+            .any(|it| self.hook_event_name.starts_with(it));
+        let line = match self.tool_input.get("command")? {
+            Value::String(line) => line.clone(),
+            words => words.to_string(),
+        };
+        if is_over || !unsaved::may_remove_folder(&line) {
+            return None;
+        }
+
+        let directories = worktrees::named_directories(&self.cwd, &self.tool_input);
+        Some(UnsavedWork::around(&directories).await)
+    }
 }
 
 #[cfg(test)]
@@ -75,8 +107,8 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn branch_is_that_of_the_nearest_worktree() {
+    #[tokio::test]
+    async fn branch_is_that_of_the_nearest_worktree() {
         let directory = tempfile::tempdir().unwrap();
         let files = [
             (".git/HEAD", "ref: refs/heads/main\n"),
@@ -90,25 +122,33 @@ mod tests {
             fs::write(path, text).unwrap();
         }
 
-        let branch = |cwd: &str| {
+        let branch = async |cwd: &str| {
             let hook = json!({ "cwd": directory.path().join(cwd), "tool_input": "git push" });
-            let sent = add_to(format!("{hook}\n").into(), None);
+            let sent = add_to(format!("{hook}\n").into(), None).await;
             serde_json::from_slice::<Value>(&sent).unwrap()["proofline_branch"].take()
         };
         assert_eq!(
-            ["src", "fix/src", "detached"].map(branch),
+            [
+                branch("src").await,
+                branch("fix/src").await,
+                branch("detached").await
+            ],
             [json!("main"), json!("fix/totals"), Value::Null]
         );
     }
 
-    #[test]
-    fn only_the_terminal_is_attended() {
-        let unattended = |entry_point| {
-            let sent = add_to(r#"{"cwd": "/"}"#.into(), entry_point);
+    #[tokio::test]
+    async fn only_the_terminal_is_attended() {
+        let unattended = async |entry_point| {
+            let sent = add_to(r#"{"cwd": "/"}"#.into(), entry_point).await;
             serde_json::from_slice::<Value>(&sent).unwrap()["proofline_unattended"].take()
         };
         assert_eq!(
-            [Some("cli"), Some("sdk-cli"), Some("sdk-ts")].map(unattended),
+            [
+                unattended(Some("cli")).await,
+                unattended(Some("sdk-cli")).await,
+                unattended(Some("sdk-ts")).await
+            ],
             [Value::Null, json!(true), json!(true)]
         );
     }

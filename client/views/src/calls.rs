@@ -2,6 +2,7 @@
 
 mod deciding;
 mod filter;
+mod risks;
 mod row;
 mod targets;
 
@@ -15,6 +16,7 @@ use anyhow::{Context as _, Result};
 use proofline_client::ErrorKind;
 use proofline_proto::{
     cut, logs,
+    risk::Risk,
     v1::{self, Dimension, event::Body},
 };
 use proofline_verifier::{
@@ -30,6 +32,7 @@ use serde::Serialize;
 pub use self::{
     deciding::RuleCatalog,
     filter::CallFilter,
+    risks::RiskGroup,
     row::{CallApproval, CallOutcome, CallReport, CallRow, CallVerdict, money},
     targets::{NOT_SEEN, check_targets},
 };
@@ -97,6 +100,12 @@ pub struct CallTable {
     /// in `summary` instead.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unserved_logs: Vec<u32>,
+    /// The held calls by their risks. Absent unless asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub by_risk: Option<Vec<RiskGroup>>,
+    /// The named risks of each call, by its entry.
+    #[serde(skip)]
+    risks: BTreeMap<u64, Vec<Risk>>,
 }
 
 /// Lists a tenant's calls. Without a key in the filter that reads every entry, and only a reader
@@ -193,6 +202,8 @@ pub async fn query(
         calls,
         summary,
         unserved_logs,
+        by_risk: None,
+        risks: found.risks,
     })
 }
 
@@ -322,6 +333,7 @@ struct FoundCalls<'a> {
     calls: Calls,
     /// Only those that may match.
     heads: BTreeMap<u64, CallRow>,
+    risks: BTreeMap<u64, Vec<Risk>>,
     has_cut: bool,
 }
 
@@ -332,6 +344,7 @@ impl<'a> FoundCalls<'a> {
             filter,
             calls: Calls::default(),
             heads: BTreeMap::new(),
+            risks: BTreeMap::new(),
             has_cut: false,
         }
     }
@@ -349,6 +362,11 @@ impl<'a> FoundCalls<'a> {
 
         self.calls.add(entry);
         let head = CallRow::head(entry).filter(|it| self.filter.may_match(it));
+        let risks = head
+            .as_ref()
+            .map(|_| risks::risks_of(entry))
+            .filter(|it| !it.is_empty());
+        self.risks.extend(risks.map(|it| (entry.index.0, it)));
         self.heads.extend(head.map(|it| (entry.index.0, it)));
         self.has_cut |= has_cut_resources(entry);
     }

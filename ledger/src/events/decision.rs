@@ -5,7 +5,7 @@
 //!
 //! 1. the built-in checks, which no rule set can turn off;
 //! 2. for a repeated report of a call, the decision on its first report, if that still applies;
-//! 3. the rules that fire on the event's facts, with their containments;
+//! 3. the rules that fire on the event's facts and that no exception waives, with their containments;
 //! 4. the approval that those rules require, which is requested, consumed, or left to a
 //!    confirmation in the agent.
 //!
@@ -15,7 +15,7 @@ use proofline_proto::built_in::{
     AWAITS_CONFIRMATION, CONFIRMED_IN_AGENT, CONFIRMED_WITH_PASSKEY, OTHER_TENANT_KEYS,
     PAID_ABOVE_AUTHORIZATION, SELF_TEST, UNMATCHED_OUTCOME,
 };
-use proofline_proto::{feature::Feature, v1};
+use proofline_proto::{feature::Feature, risk::EXCEPTION_PREFIX, v1};
 use v1::{AgentState, ContainmentAction, FindingKind, TargetKind, Verdict};
 
 use crate::commands::approvals::{ApprovalRequest, ApprovalStatus};
@@ -114,6 +114,7 @@ pub(crate) fn decide(
     if let Some(relations) = &mut relations {
         let is_newly_allowed = verdict == Verdict::Allow
             && builder.approval_index == 0
+            && !builder.has_exception()
             && first.is_none_or(|first| first.decision.is_none());
         let scope = observed
             .covering_approval
@@ -235,6 +236,11 @@ impl DecisionBuilder<'_> {
         }
     }
 
+    fn has_exception(&self) -> bool {
+        let mut ids = self.findings.iter().map(|finding| &finding.rule_id);
+        ids.any(|id| id.starts_with(EXCEPTION_PREFIX))
+    }
+
     /// Reuses the decision on the first report of the same call, so nothing is contained or
     /// approved twice. Built-in checks still apply.
     fn reuse(&mut self, earlier: &v1::Decision) {
@@ -321,7 +327,7 @@ impl DecisionBuilder<'_> {
 
         // The matches own their rules, because a containment needs the ledger mutably.
         let matches: Vec<RuleMatch> = rules
-            .fired(&observed.facts)
+            .fired_at(&observed.facts, ledger.log.now())
             .iter()
             .map(RuleMatch::of)
             .filter(is_relevant)
@@ -584,7 +590,9 @@ fn is_always_kept(finding: &v1::Finding) -> bool {
         CONFIRMED_IN_AGENT,
         CONFIRMED_WITH_PASSKEY,
     ];
-    is_ran_despite_block(finding) || others.contains(&finding.rule_id.as_str())
+    is_ran_despite_block(finding)
+        || finding.rule_id.starts_with(EXCEPTION_PREFIX)
+        || others.contains(&finding.rule_id.as_str())
 }
 
 /// Returns the stricter verdict.

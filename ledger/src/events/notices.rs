@@ -1,6 +1,6 @@
 //! Notices: webhook messages about decisions that need human attention.
 //!
-//! They report new approval requests, and findings at or above an outlet's severity. Events
+//! They report new approval requests, their answers, and findings at or above an outlet's severity. Events
 //! recorded long after they happened send no notice, and each rule is reported once per session.
 
 use std::cmp::Reverse;
@@ -15,12 +15,16 @@ use crate::commands::outlet_rows;
 use crate::limits::{OBSERVED_GAP_MAX_NS, REASON_BYTES_MAX};
 use crate::model::event::{age_ns, is_self_test};
 use crate::model::listener::NoticeSubscriber;
+use crate::rules::Consequence;
 use crate::state::Ledger;
 use crate::storage::key;
-use crate::storage::row::OutboxRow;
+use crate::storage::row::{ApprovalRow, OutboxRow};
 use crate::storage::sets::{self, AccessScope, Set};
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
+
+/// The first message about a command is the announcement that a passkey signed it.
+const ANSWER_ORDINAL: u32 = 1;
 
 /// Enqueues the notices for the decision in the next entry.
 pub(crate) fn enqueue(
@@ -60,15 +64,50 @@ pub(crate) fn enqueue(
     for listener in listeners {
         let (kind, finding) = match found.iter().find(|finding| listener.wants(finding)) {
             _ if awaits_approval && listener.approvals => {
-                (SignalKind::ApprovalWaits, gravest(decision))
+                let holding = holding_finding(ledger, decision);
+                (SignalKind::ApprovalWaits, holding.or(gravest(decision)))
             }
             Some(finding) => (SignalKind::Finding, Some(*finding)),
             None => continue,
         };
         let signal = signal(ledger, writes, event, agent, (kind, finding))?;
-        put(ledger, writes, &listener.outlet_id, signal)?;
+        put(ledger, writes, &listener.outlet_id, 0, signal)?;
     }
 
+    Ok(())
+}
+
+/// Enqueues the answer in the next entry for the outlets that hear of approval requests. Its signal
+/// has the kind of the request's, because outlets of earlier releases know no other.
+pub(crate) fn enqueue_answer(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_>,
+    request: &ApprovalRow,
+) -> Result<(), StoreFault> {
+    if !Feature::AnswerNotices.is_in(ledger.log.version) {
+        return Ok(());
+    }
+
+    let requester = request.requester.clone().unwrap_or_default();
+    let signal = v1::Signal {
+        kind: SignalKind::ApprovalWaits.into(),
+        principal_issuer: requester.issuer,
+        principal_subject: requester.subject,
+        session_id: request.session_id.clone(),
+        agent_id: request.agent_id.clone(),
+        ..Default::default()
+    };
+    for listener in listeners(ledger, writes)?.iter() {
+        if listener.approvals && listener.hears_of(&request.tenant_id) {
+            put(
+                ledger,
+                writes,
+                &listener.outlet_id,
+                ANSWER_ORDINAL,
+                signal.clone(),
+            )?;
+        }
+    }
     Ok(())
 }
 
@@ -105,6 +144,7 @@ fn put(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_>,
     outlet_id: &str,
+    ordinal: u32,
     signal: v1::Signal,
 ) -> Result<(), StoreFault> {
     let waiting = OutboxRow {
@@ -117,7 +157,7 @@ fn put(
         return Ok(());
     };
 
-    outbox::put(writes, &mut row, ledger.log.next(), 0, &waiting);
+    outbox::put(writes, &mut row, ledger.log.next(), ordinal, &waiting);
     writes.put(Table::Outlets, key::text(outlet_id), &row);
     ledger.outlet_generation += 1;
     Ok(())
@@ -184,6 +224,25 @@ fn is_notifiable(finding: &v1::Finding) -> bool {
         FindingKind::Match | FindingKind::RuleError | FindingKind::BuiltIn
     );
     is_in_force && finding.containment_id == 0
+}
+
+/// Returns the gravest finding that holds a call, and first one that needs a second person.
+fn holding_finding<'a>(ledger: &Ledger, decision: &'a v1::Decision) -> Option<&'a v1::Finding> {
+    let has_feature = Feature::AnswerNotices.is_in(ledger.log.version);
+    let rules = ledger.rules.as_ref().filter(|_| has_feature)?;
+    let holds = |finding: &&v1::Finding| {
+        let rule = rules.rule(&finding.rule_id);
+        let consequence = rule.map(|rule| match finding.kind() {
+            FindingKind::RuleError => rule.on_error,
+            _ => rule.consequence,
+        });
+        is_notifiable(finding) && consequence == Some(Consequence::RequireApproval)
+    };
+
+    decision.findings.iter().filter(holds).min_by_key(|it| {
+        let is_confirmable = rules.allows_confirmation([it.rule_id.as_str()]);
+        (is_confirmable, Reverse(it.severity))
+    })
 }
 
 fn gravest(decision: &v1::Decision) -> Option<&v1::Finding> {

@@ -11,7 +11,7 @@ use prost::{Message as _, bytes::Bytes};
 
 use crate::crypto::hash::facts_digest;
 use crate::entry;
-use crate::ids::EntryIndex;
+use crate::ids::{EntryIndex, UnixNanos};
 use crate::offline::replay::{Divergence, Replay};
 use crate::rules::RuleSet;
 use crate::storage::store::{MapStore, WritableStore};
@@ -41,7 +41,7 @@ pub struct Simulation<'a, S = MapStore> {
     window: std::ops::Range<u64>,
     /// The recorded findings of events in the window, held until their batch is complete and their
     /// facts are known.
-    found: BTreeMap<EntryIndex, BTreeSet<String>>,
+    found: BTreeMap<EntryIndex, (BTreeSet<String>, UnixNanos)>,
 }
 
 impl<'a> Simulation<'a> {
@@ -81,14 +81,14 @@ impl<'a, S: WritableStore> Simulation<'a, S> {
             && let Some(decision) = &core.decision
             && self.window.contains(&core.index)
         {
-            self.found
-                .insert(EntryIndex(core.index), of_rules(decision));
+            let found = (of_rules(decision), UnixNanos(core.committed_unix_ns));
+            self.found.insert(EntryIndex(core.index), found);
         }
 
         self.replay.push(exact)?;
         for (index, facts) in self.replay.observed() {
-            if let Some(found) = self.found.remove(&index) {
-                self.comparison.compare(index, &found, &facts);
+            if let Some((found, committed)) = self.found.remove(&index) {
+                self.comparison.compare(index, committed, &found, &facts);
             }
         }
 
@@ -134,6 +134,19 @@ impl<'a> RuleComparison<'a> {
         decision: &v1::Decision,
         exact_facts: &[u8],
     ) -> bool {
+        self.judge_at(index, UnixNanos(0), decision, exact_facts)
+    }
+
+    /// As [`Self::judge`], without the exceptions that had expired at the event's commit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn judge_at(
+        &mut self,
+        index: EntryIndex,
+        committed: UnixNanos,
+        decision: &v1::Decision,
+        exact_facts: &[u8],
+    ) -> bool {
         let Ok(facts) = v1::Facts::decode(exact_facts) else {
             return false;
         };
@@ -141,13 +154,19 @@ impl<'a> RuleComparison<'a> {
             return false;
         }
 
-        self.compare(index, &of_rules(decision), &facts);
+        self.compare(index, committed, &of_rules(decision), &facts);
         true
     }
 
-    fn compare(&mut self, index: EntryIndex, recorded: &BTreeSet<String>, facts: &v1::Facts) {
+    fn compare(
+        &mut self,
+        index: EntryIndex,
+        committed: UnixNanos,
+        recorded: &BTreeSet<String>,
+        facts: &v1::Facts,
+    ) {
         self.judged += 1;
-        let simulated = self.candidate.evaluate(facts);
+        let simulated = self.candidate.evaluate_at(facts, committed);
         for rule in recorded.union(&simulated) {
             let difference = self.differences.entry(rule.clone()).or_default();
             match (recorded.contains(rule), simulated.contains(rule)) {

@@ -36,8 +36,8 @@ pub use calls::{calls, ended_call, has_request_key, open_calls, shares_call};
 pub use containment::{ContainmentEntry, containment_changes, containment_statuses, containments};
 pub use decisions::{
     UnresolvedPage, UnresolvedQuery, active_rules, approvals, asked_in, carried_out, facts, hold,
-    holds, incidents, operator_decision, purposes, rejected, rule_bundle, rule_sets, servers,
-    tools, unresolved,
+    holds, incidents, operator_decision, purposes, refused_in, rejected, rule_bundle, rule_sets,
+    servers, tools, unresolved,
 };
 pub use lanes::{find_events, lane_events};
 pub use signatures::signatures;

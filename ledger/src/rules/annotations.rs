@@ -280,7 +280,7 @@ fn severity(policy: &Policy, faults: &mut Vec<RuleFault>) -> v1::Severity {
 }
 
 /// Ids sort as they read, and cannot be confused with built-in findings, whose ids have a slash.
-fn is_rule_id(id: &str) -> bool {
+pub(super) fn is_rule_id(id: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     !id.is_empty() && id.len() <= 64 && id.bytes().all(is_allowed)
 }

@@ -14,6 +14,7 @@ use proofline_proto::feature::Feature;
 
 use super::annotations::{Rule, annotation};
 use super::attributes::{ATTRIBUTES, Attribute, BASE_SCHEMA, SCHEMA, SCHEMA_3, SCHEMA_4};
+use super::exception::Exception;
 use super::fault::{RuleFault, RuleProblem, line_and_column};
 use super::guard::Guard;
 use super::policy_id;
@@ -36,6 +37,8 @@ pub(super) struct CheckedRules {
 pub(super) struct CheckedPolicy {
     pub(super) policy: Policy,
     pub(super) rule: Rule,
+    /// What it covers, if it is a `permit`.
+    pub(super) exception: Option<Exception>,
     pub(super) guard: Guard,
     /// The attributes of the context that it reads.
     pub(super) attributes: Vec<&'static Attribute>,
@@ -142,13 +145,26 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
     for (number, policy) in policies.into_iter().enumerate() {
         let id = annotation(&policy, "id").unwrap_or_default().to_owned();
         let mut faults = Vec::new();
-        if policy.effect() != Effect::Forbid {
+        let is_permit = policy.effect() == Effect::Permit;
+        let is_exception = is_permit && annotation(&policy, "risk").is_some();
+        if is_permit && !is_exception {
             faults.push(RuleFault::Permit);
         }
         let json = shallow_json(&policy).map_err(|fault| faults.push(fault));
 
-        match Rule::read(&policy, version) {
-            Ok(rule) => {
+        let read = if !is_exception {
+            Rule::read(&policy, version).map(|rule| (rule, None))
+        } else if Feature::Exceptions.is_in(version) {
+            Exception::read(&policy)
+                .map(|(rule, exception)| (rule, Some(exception)))
+                .map_err(|fault| vec![fault])
+        } else {
+            Err(vec![RuleFault::Schema(
+                "an exception needs apply version 6. Run `proofline cluster upgrade`".to_owned(),
+            )])
+        };
+        match read {
+            Ok((rule, exception)) => {
                 if !ids.insert(id.clone()) {
                     faults.push(RuleFault::DuplicateId);
                 }
@@ -156,6 +172,7 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
                     rules.push(CheckedPolicy {
                         policy: policy.new_id(policy_id(&id)),
                         rule,
+                        exception,
                         guard: Guard::of(&json),
                         attributes: attributes_read(&json),
                         tests_person: tests_person(&json),

@@ -40,7 +40,7 @@ pub enum RuleFault {
     /// It violates the schema: an unknown name, a type mismatch, or an unknown action.
     #[error("{0}")]
     Schema(String),
-    /// The policy is a `permit`; rules must be `forbid`.
+    /// The policy is a `permit`, and no exception.
     #[error("a rule must be a `forbid`: what no rule forbids is allowed")]
     Permit,
     /// Templates are not supported, because nothing supplies their values.

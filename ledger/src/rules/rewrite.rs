@@ -13,7 +13,13 @@ impl RuleSet {
     /// # Errors
     /// If the annotations take it over a limit.
     pub fn observing(&self) -> Result<Self, Vec<RuleProblem>> {
+        let exceptions = self.rules().filter(|rule| rule.is_exception());
+        let exceptions: Vec<_> = exceptions.filter_map(|it| self.source(&it.id)).collect();
+
         Self::parse(&edit_rules(&self.text, |rule| {
+            if exceptions.contains(&rule) {
+                return rule.to_owned();
+            }
             format!("@mode(\"observe\") {}", without_annotation(rule, "mode"))
         }))
     }

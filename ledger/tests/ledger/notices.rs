@@ -147,6 +147,21 @@ fn approvals_and_severe_findings_notify_once() {
 }
 
 #[test]
+fn notice_names_the_rule_that_needs_the_second_person() {
+    let (mut world, mut collector) = listening(vec![on_call()]);
+    crate::passkeys::raise(&mut world, 6);
+    let holding = |id| rule(id, "require_approval", "context.tool == \"pay\"");
+    let own = holding("a-own").replacen("forbid", "@approver(\"initiator\") forbid", 1);
+    activate(&mut world, &(own + &holding("b-shared"))).unwrap();
+
+    let paid = call(&mut world, &mut collector, "s-1", "pay");
+    assert_eq!(
+        said(&world, "on-call"),
+        [(SignalKind::ApprovalWaits, paid, "b-shared".to_owned())]
+    );
+}
+
+#[test]
 fn old_events_send_no_notification() {
     let (mut world, mut collector) = listening(vec![on_call()]);
     let last_month = world.now - 700 * HOUR_NS;

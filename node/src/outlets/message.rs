@@ -9,7 +9,9 @@ use proofline_proto::v1::{
 use thiserror::Error;
 
 use super::{
-    OutletSettings, notice, passkey_command,
+    OutletSettings,
+    answer::Answer,
+    notice, passkey_command,
     security_event::{self, Initiator, StreamEvent},
     webhook,
 };
@@ -67,7 +69,12 @@ impl HttpRequest {
             Some(Kind::Webhook(hook)) if hook.format() == WebhookFormat::Slack => {
                 let chat = match message.signal.kind() {
                     SignalKind::ApprovalWaits | SignalKind::Finding => {
-                        notice::chat_message(links, message, &event(store, message.entry)?)
+                        match answer(store, message.entry)? {
+                            Some(answer) => answer.chat_message(links, message),
+                            None => {
+                                notice::chat_message(links, message, &event(store, message.entry)?)
+                            }
+                        }
                     }
                     SignalKind::PasskeyCommand => passkey_command::chat_message(
                         links,
@@ -95,7 +102,10 @@ impl HttpRequest {
                     .map_err(ComposeError::Unable)?;
                 let body = match message.signal.kind() {
                     SignalKind::ApprovalWaits | SignalKind::Finding => {
-                        notice::payload(links, message, &event(store, message.entry)?)
+                        match answer(store, message.entry)? {
+                            Some(answer) => answer.payload(links, message),
+                            None => notice::payload(links, message, &event(store, message.entry)?),
+                        }
                     }
                     SignalKind::PasskeyCommand => {
                         passkey_command::payload(links, message, &command(store, message.entry)?)
@@ -169,6 +179,26 @@ fn command(store: &impl Store, index: EntryIndex) -> Result<(SignedCommand, Acti
     signed
         .zip(action)
         .ok_or_else(|| ComposeError::Unable(format!("entry {index} is not a command")))
+}
+
+/// Returns `None` unless the entry answers an approval request.
+fn answer(store: &impl Store, index: EntryIndex) -> Result<Option<Answer>, ComposeError> {
+    let (signed, resolution) = match command(store, index) {
+        Ok((signed, Action::ResolveApproval(resolution))) => (signed, resolution),
+        Ok(_) | Err(ComposeError::Unable(_)) => return Ok(None),
+        Err(fault) => return Err(fault),
+    };
+    let request = match event(store, EntryIndex(resolution.intent_index)) {
+        Ok((request, _)) => Some(request),
+        Err(ComposeError::Unable(_)) => None,
+        Err(fault) => return Err(fault),
+    };
+
+    Ok(Some(Answer {
+        signed,
+        resolution,
+        request,
+    }))
 }
 
 fn event(store: &impl Store, index: EntryIndex) -> Result<(Event, Decision), ComposeError> {

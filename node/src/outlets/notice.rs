@@ -33,6 +33,11 @@ struct NoticeData<'a> {
     principal_subject: &'a str,
     happened: String,
     action: String,
+    /// The commands of the call, or else its action.
+    outline: String,
+    /// The resources that the outline does not stand for.
+    #[serde(skip)]
+    other_resources: Vec<&'a str>,
     resources: Vec<String>,
     /// More are in the entry.
     resources_left_out: usize,
@@ -142,6 +147,14 @@ fn data<'a>(
         principal_subject: &signal.principal_subject,
         happened: rfc3339_of_nanoseconds(event.observed_unix_ns),
         action: action(event),
+        outline: outline(event),
+        other_resources: match intent(event) {
+            Some(intent) => intent
+                .resources_beside_title()
+                .map(|it| it.uri.as_str())
+                .collect(),
+            None => resources.clone(),
+        },
         resources_left_out: resources.len().saturating_sub(RESOURCES_MAX),
         resources: resources
             .into_iter()
@@ -172,13 +185,13 @@ fn sentence(data: &NoticeData<'_>, kind: SignalKind) -> String {
     } else {
         format!(" for {}", defanged(data.principal_subject))
     };
-    let action = defanged(&data.action);
+    let action = defanged(&data.outline);
     let on = data
-        .resources
+        .other_resources
         .first()
         .map(|uri| format!(" on {}", defanged(uri)))
         .unwrap_or_default();
-    let more = match data.resources.len().saturating_sub(1) + data.resources_left_out {
+    let more = match data.other_resources.len().saturating_sub(1) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
@@ -223,6 +236,13 @@ fn intent(event: &Event) -> Option<&ActionIntent> {
         Some(Body::ActionIntent(intent)) => Some(intent),
         _ => None,
     }
+}
+
+pub(super) fn outline(event: &Event) -> String {
+    let title = intent(event).map(ActionIntent::title);
+    title
+        .filter(|title| !title.is_empty())
+        .unwrap_or_else(|| action(event))
 }
 
 fn action(event: &Event) -> String {

@@ -1,6 +1,7 @@
 //! The figures of an audit.
 
 use proofline_proofs::{Activity, ActivityClass};
+use proofline_proto::risk::EXCEPTION_PREFIX;
 use proofline_proto::v1::{IncidentStage, Severity, Verdict};
 
 use super::tables::gap_label;
@@ -201,10 +202,29 @@ impl Audit {
                 markup::count(calls, "more call", "more calls")
             ),
         };
+        let excepted = match self.excepted_calls() {
+            0 => String::new(),
+            calls => format!(
+                "exceptions applied to {}",
+                markup::count(calls, "call", "calls")
+            ),
+        };
         (
             requests.len() as u64,
-            joined([fates, scoped, claims, in_agent]),
+            joined([fates, scoped, excepted, claims, in_agent]),
         )
+    }
+
+    fn excepted_calls(&self) -> u64 {
+        let start = self.proof.context.start.index;
+        let is_exception = |id: &String| id.starts_with(EXCEPTION_PREFIX);
+
+        count(&self.folded.calls.whole(), |call| {
+            !call.is_self_test()
+                && call
+                    .first_reports()
+                    .any(|it| it.index >= start && it.findings.iter().any(is_exception))
+        })
     }
 
     fn count_refusals(&self) -> Count {

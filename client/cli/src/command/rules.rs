@@ -3,6 +3,7 @@
 mod activate;
 mod bundle;
 mod dead_rules;
+mod exception;
 mod explain;
 mod learn;
 mod observed;
@@ -97,6 +98,9 @@ pub(crate) enum RulesCommand {
                       --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
                       proofline rules activate mine.cedar --add --reason 'one more rule' \
                       \\\n      \
+                      --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
+                      proofline rules activate --except 'gh pr merge' --tenant acme --days 30 \
+                      --reason 'CI guards main' \\\n      \
                       --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
                       proofline rules activate rules.cedar --simulation simulation.json --reason \
                       'reviewed' \\\n      \
@@ -201,8 +205,7 @@ fn check(file: &Path, denies_everything: bool, maps: &ToolMap) -> Result<Command
     };
 
     let digest = hex::encode(set.digest().0);
-    let headings = ["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"];
-    let mut text = table(headings, set.rules().map(|rule| row(&rule.into())));
+    let mut text = tables(&set);
     let _ = writeln!(text, "{} rules, digest {digest}", set.rules().count());
     err!("{}", dead_rules::warnings(&set, maps));
     let output = CommandOutput::new(text + &warnings(&set), RuleCheck::valid(&set));
@@ -248,6 +251,20 @@ fn warnings(set: &RuleSet) -> String {
         .collect()
 }
 
+/// Lists the rules of a set, and then its exceptions.
+fn tables(set: &RuleSet) -> String {
+    let (exceptions, rules): (Vec<_>, Vec<_>) = set.rules().partition(|it| it.is_exception());
+    let rules = rules.into_iter().map(|rule| row(&rule.into()));
+    let exceptions = exceptions
+        .into_iter()
+        .map(|it| [it.id.clone(), it.description.clone()]);
+
+    table(
+        ["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"],
+        rules,
+    ) + &table(["EXCEPTION", "TERMS"], exceptions)
+}
+
 fn row(rule: &RuleSummary) -> [String; 5] {
     let mode = if rule.mode == RuleMode::Observe {
         " (observe only)"
@@ -291,10 +308,7 @@ async fn show(
         ));
     };
 
-    let rules = table(
-        ["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"],
-        set.rules().map(|rule| row(&rule.into())),
-    );
+    let rules = tables(&set);
     let file = |file: &views::rules::ToolMapFile| {
         [
             file.name.clone(),

@@ -91,7 +91,7 @@ async fn answer(arguments: &HookArguments, input: Bytes, is_before_call: bool) -
     }
 
     let entry_point = std::env::var("CLAUDE_CODE_ENTRYPOINT").ok();
-    let input = local_facts::add_to(input, entry_point.as_deref());
+    let input = local_facts::add_to(input, entry_point.as_deref()).await;
     let path = format!("/v1/hooks/{}", arguments.agent.name());
     let method = if arguments.status {
         Method::GET

@@ -27,7 +27,7 @@ const CONFLICT_FILES: [&str; 5] = [
 
 #[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Worktree {
-    root: PathBuf,
+    pub(super) root: PathBuf,
     /// The git directory that the worktrees of one repository share.
     repository: PathBuf,
     origin: Option<String>,
@@ -36,7 +36,7 @@ pub(super) struct Worktree {
     in_conflict: bool,
 }
 
-/// Returns the worktrees of the repository around `cwd`, and those in which a git command of the call may run.
+/// Returns the worktrees of the repository around `cwd`, and those in which a command of the call may run.
 pub(super) fn of_call(cwd: &Path, input: &Value) -> Vec<Worktree> {
     let siblings = Worktree::around(cwd)
         .map(|own| own.siblings())
@@ -51,11 +51,9 @@ pub(super) fn of_call(cwd: &Path, input: &Value) -> Vec<Worktree> {
 }
 
 /// Returns `cwd`, and each directory that a word leads to from an earlier one. It may be a submodule's.
-fn named_directories(cwd: &Path, input: &Value) -> Vec<PathBuf> {
+pub(super) fn named_directories(cwd: &Path, input: &Value) -> Vec<PathBuf> {
     let member = |name: &str| input.get(name).and_then(Value::as_str);
-    let line = member("command")
-        .filter(|line| line.contains("git"))
-        .unwrap_or("");
+    let line = member("command").unwrap_or("");
 
     let words = line.split(|letter: char| letter.is_whitespace() || ";&|()='\"".contains(letter));
     let quoted = line.split(['\'', '"']).skip(1).step_by(2);

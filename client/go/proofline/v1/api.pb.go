@@ -1931,7 +1931,7 @@ func (x *RegisteredTokenKey) GetEntry() []byte {
 type AwaitApprovalsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CollectorId   string                 `protobuf:"bytes,1,opt,name=collector_id,json=collectorId,proto3" json:"collector_id,omitempty"`
-	IntentIndexes []uint64               `protobuf:"varint,2,rep,packed,name=intent_indexes,json=intentIndexes,proto3" json:"intent_indexes,omitempty"` // 1..=64 entries of the collector with the verdict REQUIRE_APPROVAL
+	IntentIndexes []uint64               `protobuf:"varint,2,rep,packed,name=intent_indexes,json=intentIndexes,proto3" json:"intent_indexes,omitempty"` // 1..=64 entries of the collector with the verdict REQUIRE_APPROVAL, or that an approver's denial stopped
 	WaitMs        uint32                 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`                             // timeout for the first resolution, capped at 25 s; 0 returns immediately
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1992,6 +1992,7 @@ type AwaitApprovalsResponse struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	States         []ApprovalState        `protobuf:"varint,1,rep,packed,name=states,proto3,enum=proofline.v1.ApprovalState" json:"states,omitempty"`       // in the order of the request
 	RequestIndexes []uint64               `protobuf:"varint,2,rep,packed,name=request_indexes,json=requestIndexes,proto3" json:"request_indexes,omitempty"` // for each, the entry under which responders find the request. It may be another collector's
+	DenialReasons  []string               `protobuf:"bytes,3,rep,name=denial_reasons,json=denialReasons,proto3" json:"denial_reasons,omitempty"`            // for each, the reason that its approver gave if it is denied, and otherwise empty
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2036,6 +2037,13 @@ func (x *AwaitApprovalsResponse) GetStates() []ApprovalState {
 func (x *AwaitApprovalsResponse) GetRequestIndexes() []uint64 {
 	if x != nil {
 		return x.RequestIndexes
+	}
+	return nil
+}
+
+func (x *AwaitApprovalsResponse) GetDenialReasons() []string {
+	if x != nil {
+		return x.DenialReasons
 	}
 	return nil
 }
@@ -10342,10 +10350,11 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x15AwaitApprovalsRequest\x12!\n" +
 	"\fcollector_id\x18\x01 \x01(\tR\vcollectorId\x12%\n" +
 	"\x0eintent_indexes\x18\x02 \x03(\x04R\rintentIndexes\x12\x17\n" +
-	"\await_ms\x18\x03 \x01(\rR\x06waitMs\"v\n" +
+	"\await_ms\x18\x03 \x01(\rR\x06waitMs\"\x9d\x01\n" +
 	"\x16AwaitApprovalsResponse\x123\n" +
 	"\x06states\x18\x01 \x03(\x0e2\x1b.proofline.v1.ApprovalStateR\x06states\x12'\n" +
-	"\x0frequest_indexes\x18\x02 \x03(\x04R\x0erequestIndexes\"'\n" +
+	"\x0frequest_indexes\x18\x02 \x03(\x04R\x0erequestIndexes\x12%\n" +
+	"\x0edenial_reasons\x18\x03 \x03(\tR\rdenialReasons\"'\n" +
 	"\x0fGetFactsRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"(\n" +
 	"\x10GetFactsResponse\x12\x14\n" +

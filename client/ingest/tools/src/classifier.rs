@@ -377,12 +377,15 @@ impl<'a> CallClassifier<'a> {
             unreadable,
             outline,
             only_reads,
+            risks,
             ..
         } = reading;
         intent.outline = self
             .map
             .has_outlines
             .then(|| outline.finish(&intent, only_reads));
+        risks.add_to(&mut intent);
+
         let action_digest = arguments
             .as_ref()
             .map(|text| Sha256::digest(text).to_vec())

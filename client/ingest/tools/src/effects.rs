@@ -9,6 +9,7 @@ mod database;
 mod files;
 mod git;
 mod launchers;
+mod loopback;
 mod naming;
 mod network;
 mod report;
@@ -113,6 +114,18 @@ enum Stream {
     Unknown,
 }
 
+impl Stream {
+    fn join(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Download, _) | (_, Self::Download) => Self::Download,
+            (Self::Text(one), Self::Text(other)) => Self::Text(format!("{one}\n{other}").into()),
+            (Self::Paths(one), Self::Paths(other)) => Self::Paths([one, other].concat().into()),
+            (Self::ExistingFile | Self::Terminal, any) | (any, Self::ExistingFile) => any,
+            _ => Self::Unknown,
+        }
+    }
+}
+
 /// What surrounds a command.
 #[derive(Clone, Debug, Default)]
 struct Context<'c> {
@@ -154,6 +167,10 @@ struct Walker<'a> {
     is_token_passed: bool,
     /// The line may have switched branches.
     has_switched_branch: bool,
+    /// The line may have made a repository, of which its hook knows nothing.
+    has_new_repository: bool,
+    /// The line may have forwarded a port of this machine to another.
+    has_tunnel: bool,
     /// The current command runs on another machine, and not in a local container.
     is_on_server: bool,
     /// The line has switched branches, and may be on one that others use.
@@ -181,6 +198,8 @@ impl<'a> Walker<'a> {
             is_guessing: false,
             is_token_passed: false,
             has_switched_branch: false,
+            has_new_repository: false,
+            has_tunnel: false,
             is_on_server: false,
             may_be_on_shared_branch: false,
             budget: bytes.saturating_mul(BUDGET_FACTOR).max(BUDGET_BYTES_MIN),
@@ -339,14 +358,14 @@ impl<'a> Walker<'a> {
                 let (assignments, words) = words.split_at(assigned);
                 self.assign_all(assignments);
 
-                let words: Vec<_> = words.iter().flat_map(|word| self.expand(word)).collect();
+                let turns = self.expand_turns(words, &input);
                 let context = Context {
                     input,
                     downstream,
                     is_redirected,
                     is_production: self.variables.names_production,
                 };
-                self.run(&words, &context)
+                self.run_turns(&turns, &context)
             }
         };
 
@@ -354,6 +373,23 @@ impl<'a> Walker<'a> {
             self.write_file(path, output.clone());
         }
         output
+    }
+
+    /// Runs a command for each turn of a loop, from the same directory. Returns what all print.
+    fn run_turns(&mut self, turns: &[Vec<String>], context: &Context<'_>) -> Stream {
+        let Some((first, later)) = turns.split_first() else {
+            return Stream::Terminal;
+        };
+
+        let mut outputs = Vec::new();
+        for words in later {
+            let cwd = self.workspace.cwd.clone();
+            outputs.push(self.run(words, context));
+            self.workspace.cwd = cwd;
+        }
+        outputs
+            .into_iter()
+            .fold(self.run(first, context), Stream::join)
     }
 
     /// Runs a program with its arguments, and returns what it prints.
@@ -417,9 +453,10 @@ impl<'a> Walker<'a> {
         self.read_sent_files(command);
         let effects: Vec<_> = spec.effects(&command.invocation).collect();
         let gravest = self.in_repository(command, effects.first().copied());
-        if matches!(gravest, None | Some(Effect::Run | Effect::RunRemote)) {
-            self.guess_by_verb(command, known);
-        }
+        self.has_tunnel |= command.opens_tunnel();
+        let is_on_loopback = self.is_on_loopback(command);
+        let is_local_guess = matches!(gravest, None | Some(Effect::Run | Effect::RunRemote))
+            && self.guess_risk(command, known);
 
         match gravest {
             Some(Effect::Harmless) => {
@@ -447,20 +484,26 @@ impl<'a> Walker<'a> {
                 self.command_uri(command, Effect::Harmless),
                 is_production,
             ),
+            Some(Effect::Destroy | Effect::Discard) if is_on_loopback => {
+                self.add_own_work(command, Effect::Discard);
+            }
+            Some(Effect::Deploy) if is_on_loopback => self.add_own_work(command, Effect::Deploy),
             Some(effect) => {
                 let uri = self.command_uri(command, effect);
                 let is_own_work = self.is_own_work(command, effect)
+                    && effect != Effect::Deploy
                     && (effect != Effect::NotUnderstood || self.seems_local(command.words));
                 if is_own_work {
                     self.effects.own_commands.insert(uri.clone());
                 } else if effect != Effect::Routine {
                     self.effects.may_be_shared = true;
                 }
-                self.effects.add(effect, uri, is_production);
+                let risk = self.risk_of_step(command, effect);
+                self.effects.add_named(effect, uri, is_production, risk);
             }
         }
 
-        self.effects.may_be_shared |= spec.remote
+        self.effects.may_be_shared |= (spec.remote && !is_on_loopback && !is_local_guess)
             || spec.kind == Some(ProgramKind::Ssh)
             || effects.contains(&Effect::RunRemote);
 
@@ -486,6 +529,14 @@ impl<'a> Walker<'a> {
             );
         }
         self.run_kind(command)
+    }
+
+    /// Notes an effect for which the developer answers.
+    fn add_own_work(&mut self, command: &Command<'_>, effect: Effect) {
+        let uri = self.command_uri(command, effect);
+        let risk = self.risk_of_step(command, effect);
+        self.effects.own_commands.insert(uri.clone());
+        self.effects.add_named(effect, uri, false, risk);
     }
 
     fn run_kind(&mut self, command: &Command<'_>) -> Stream {

@@ -57,6 +57,7 @@ mod program;
 mod pseudonym;
 mod renamed;
 mod result;
+mod risks;
 mod selection;
 mod shell;
 mod spec;
@@ -86,4 +87,4 @@ pub use target::{CallTargets, ResultTrust, Target};
 pub use token::TokenPolicy;
 pub use workspace::Workspace;
 #[doc(hidden)]
-pub use workspace::Worktree;
+pub use workspace::{UnsavedWork, Worktree};

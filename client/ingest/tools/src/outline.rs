@@ -78,6 +78,11 @@ impl OutlineBuilder {
         self.add(target, |step| &mut step.targets);
     }
 
+    /// Returns the text of the current step so far.
+    pub(crate) fn current_step(&self) -> Option<String> {
+        Some(self.steps.get(self.current?)?.to_string())
+    }
+
     /// Raises the effect of the current step.
     pub(crate) fn add_effect(&mut self, effect: CallEffect) {
         if let Some(step) = self.step() {

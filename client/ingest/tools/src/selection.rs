@@ -194,8 +194,8 @@ impl MapSelection {
         Ok(selection)
     }
 
-    /// Names the maps in an intent or an outcome, and removes the currency and the outline that
-    /// they gave it, as far as the log's apply version requires.
+    /// Names the maps in an intent or an outcome, and removes the currency, the outline and the
+    /// names of risks that they gave it, as far as the log's apply version requires.
     pub fn name_in(&self, event: &mut v1::Event, apply_version: u32) {
         match &mut event.body {
             _ if Feature::Currencies.is_in(apply_version) => (),
@@ -208,6 +208,12 @@ impl MapSelection {
             && !Feature::Outlines.is_in(apply_version)
         {
             intent.outline = None;
+        }
+
+        if let Some(Body::ActionIntent(intent)) = &mut event.body
+            && !Feature::Exceptions.is_in(apply_version)
+        {
+            crate::risks::remove_names(intent);
         }
 
         if Feature::RuleBundles.is_in(apply_version)

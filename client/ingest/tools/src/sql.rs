@@ -127,6 +127,29 @@ pub(crate) fn has_verb(text: &str) -> bool {
     })
 }
 
+/// Tells a statement from a search for "update docs".
+pub(crate) fn is_sql(text: &str) -> bool {
+    const CLAUSES: [&str; 8] = [
+        "database", "from", "index", "into", "schema", "set", "table", "view",
+    ];
+
+    let text = text.trim_start();
+    let has_clause = || {
+        let mut words = text.split(|letter: char| !letter.is_ascii_alphabetic());
+        words.any(|word| {
+            CLAUSES
+                .iter()
+                .any(|clause| clause.eq_ignore_ascii_case(word))
+        })
+    };
+    let is_shouted = text
+        .chars()
+        .take(4)
+        .all(|letter| letter.is_ascii_uppercase());
+    (has_verb(text) || text.starts_with("--") || text.starts_with("/*"))
+        && (is_shouted || has_clause())
+}
+
 /// Returns `None` if the text is SQL in no dialect. Dialects disagree on where a string ends, so
 /// the graver reading counts.
 pub(crate) fn read(text: &str) -> Option<Vec<Statement>> {

@@ -51,11 +51,15 @@ pub(crate) fn settle_qualifiers(resources: &mut [v1::Resource]) {
 }
 
 fn is_shared_risk(resource: &v1::Resource) -> bool {
-    let is_risk = [TOPIC_BRANCH, "confirm", "not-understood"]
+    is_risky(resource) && !has_tag(resource, OWN_WORK)
+}
+
+/// Returns whether somebody has to answer for a resource.
+pub(crate) fn is_risky(resource: &v1::Resource) -> bool {
+    [TOPIC_BRANCH, "confirm", "not-understood"]
         .iter()
         .any(|tag| has_tag(resource, tag))
-        || (has_tag(resource, ASK) && !has_tag(resource, ROUTINE));
-    is_risk && !has_tag(resource, OWN_WORK)
+        || (has_tag(resource, ASK) && !has_tag(resource, ROUTINE))
 }
 
 pub(crate) fn remove_tag(resources: &mut [v1::Resource], removed: &str) {

@@ -4,13 +4,14 @@
 
 mod hashed_project;
 mod repository;
+mod unsaved;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use self::hashed_project::HashedProject;
-pub use self::repository::Worktree;
+pub use self::{repository::Worktree, unsaved::UnsavedWork};
 
 /// The limit of Linux. A longer word is text, not a path.
 pub(crate) const PATH_BYTES_MAX: usize = 4_096;
@@ -68,6 +69,8 @@ pub struct Workspace {
     /// They matter only before the call, so they are not stored.
     #[serde(skip)]
     worktrees: Vec<(FilePath, Worktree)>,
+    #[serde(skip)]
+    unsaved: unsaved::UnsavedFolders,
     /// The tool map's patterns of that name.
     #[serde(skip)]
     pub(crate) works_on_main: Vec<String>,
@@ -132,6 +135,7 @@ impl Workspace {
             project: project.filter(FilePath::can_be_project),
             home,
             worktrees: Vec::new(),
+            unsaved: unsaved::UnsavedFolders::default(),
             works_on_main: Vec::new(),
             has_unknown_project: false,
             hashed_project: None,

@@ -49,6 +49,22 @@ impl Client {
         Ok(response.request_indexes.first().copied().unwrap_or(intent))
     }
 
+    /// Returns the reason that an approver gave for denying a collector's own intent.
+    ///
+    /// # Errors
+    /// As for [`Self::await_approvals`].
+    #[doc(hidden)]
+    pub async fn denial_reason(
+        &self,
+        collector_id: &str,
+        intent: u64,
+    ) -> Result<Option<String>, CallError> {
+        let mut response = self
+            .approvals_of(collector_id, &[intent], Duration::ZERO)
+            .await?;
+        Ok(response.denial_reasons.pop().filter(|it| !it.is_empty()))
+    }
+
     async fn approvals_of(
         &self,
         collector_id: &str,

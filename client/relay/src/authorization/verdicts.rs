@@ -10,6 +10,7 @@ use proofline_client::{
     AppendError, CallError, EVENT_BYTES_MAX, Permit, Proposal, ProposalDecision, ProposalResult,
     ProposeError, Proposer, Reason,
 };
+use proofline_ledger::Consequence;
 use proofline_proto::{
     built_in::{self, AWAITS_CONFIRMATION, CONFIRMED_WITH_PASSKEY, OTHER_TENANT_KEYS},
     v1::{self, event::Body},
@@ -358,10 +359,15 @@ impl VerdictResolver {
             }
             ProposalResult::ApprovalNeeded(decision) => self.hold(pending, &decision).await,
             ProposalResult::Denied(decision) => {
-                let answer = messages::denied(&pending.id, &decision);
-                Ok(RequestState::Completed(
-                    self.stop(pending, &decision, answer).await?,
-                ))
+                let answer = self
+                    .explained(messages::denied(&pending.id, &decision))
+                    .await;
+                let reason = self.denial_reason(&decision).await;
+                let answer = messages::with_denial_reason(answer, reason.as_deref());
+
+                let record = pending.record(&decision, answer.clone());
+                self.store_stopped(&pending.key, &record).await?;
+                Ok(RequestState::Completed(answer))
             }
             // Once the person has signed in, the same request gets a different verdict.
             ProposalResult::StepUpNeeded(decision) => {
@@ -574,6 +580,23 @@ impl VerdictResolver {
             // Unless the same action was waiting already, this is the request.
             Ok(Err(_)) | Err(_) => decision.index,
         }
+    }
+
+    /// Returns the approver's reason, if one has denied the call and the node tells it in time.
+    async fn denial_reason(&self, decision: &ProposalDecision) -> Option<String> {
+        let set = self.policy.rules.current().await?;
+        let findings = decision.receipt.findings.iter();
+        let mut rules = findings.filter_map(|finding| set.rule(&finding.rule_id));
+        rules.find(|rule| rule.consequence == Consequence::RequireApproval)?;
+
+        let Registration {
+            client,
+            collector_id,
+            ..
+        } = &*self.registration;
+        let lookup = client.denial_reason(collector_id, decision.index);
+        let found = tokio::time::timeout(APPROVAL_LOOKUP_TIMEOUT, lookup).await;
+        found.ok()?.ok()?
     }
 
     /// Explains and stores the response to a call that may not run.

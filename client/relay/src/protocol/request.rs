@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proofline_proto::{content::PROMPT, v1};
-use proofline_tools::{ToolResult, Worktree};
+use proofline_tools::{ToolResult, UnsavedWork, Worktree};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
@@ -47,6 +47,8 @@ pub(crate) struct AuthorizationRequest {
     /// What a hook says of the repositories around the call.
     #[serde(skip)]
     pub(crate) worktrees: Vec<Worktree>,
+    #[serde(skip)]
+    pub(crate) unsaved: UnsavedWork,
     pub(crate) prompt: Option<String>,
     pub(crate) workload_token: Option<String>,
     #[serde(default = "timeout_ms", deserialize_with = "whole_number")]

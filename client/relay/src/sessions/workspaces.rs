@@ -68,7 +68,8 @@ impl Sessions {
                     tree.logged_path.clone(),
                 )
                 .on_branch(branch)
-                .with_worktrees(&request.worktrees));
+                .with_worktrees(&request.worktrees)
+                .with_unsaved(&request.unsaved));
             }
             Project::Directory(project) => project,
         };
@@ -92,7 +93,8 @@ impl Sessions {
         }
         Ok(Workspace::new(cwd, &project)
             .on_branch(branch)
-            .with_worktrees(&request.worktrees))
+            .with_worktrees(&request.worktrees)
+            .with_unsaved(&request.unsaved))
     }
 
     /// Returns the digests of a session's project and of its path, which are empty if the relay knows none.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use proofline_ledger::{BundleFile, Consequence, Mode, RuleSet, unpack_bundle};
+use proofline_ledger::{BundleFile, Consequence, Mode, Rule, RuleSet, unpack_bundle};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{EntryIndex, LogEntry};
 use schemars::JsonSchema;
@@ -19,6 +19,10 @@ pub struct RuleChanges {
     pub tool_maps: ChangedNames,
     /// The rules that stop calls now, and would be removed, only observe, or be milder.
     pub weakened: Vec<String>,
+    /// What each new or changed exception allows.
+    pub exceptions_added: Vec<String>,
+    /// The same for those that would be removed.
+    pub exceptions_dropped: Vec<String>,
 }
 
 /// Ids of rules, or names of tool maps.
@@ -39,7 +43,16 @@ impl RuleChanges {
             ids.filter(|id| strictness(new, id) < strictness(old, id))
         });
 
+        let exceptions = |set: &RuleSet, is_listed: &dyn Fn(&Rule) -> bool| -> Vec<String> {
+            let listed = set.rules().filter(|it| it.is_exception() && is_listed(it));
+            listed.map(|it| it.description.clone()).collect()
+        };
+        let is_new = |rule: &Rule| old.and_then(|old| old.rule(&rule.id)) != Some(rule);
+        let is_dropped = |rule: &Rule| new.rule(&rule.id).is_none();
+
         Self {
+            exceptions_added: exceptions(new, &is_new),
+            exceptions_dropped: old.map_or_else(Vec::new, |old| exceptions(old, &is_dropped)),
             rules: ChangedNames::between(&old.map(sources).unwrap_or_default(), &sources(new)),
             tool_maps: ChangedNames::between(&map_texts(old_maps), &map_texts(new_maps)),
             weakened: weakened.collect(),
@@ -88,13 +101,20 @@ impl RuleChanges {
             .map(|(label, names)| (label, format!("{}: {}", names.len(), names.join(", "))))
             .collect();
 
+        for (label, exceptions) in [
+            ("exception added", &self.exceptions_added),
+            ("exception dropped", &self.exceptions_dropped),
+        ] {
+            rows.extend(exceptions.iter().map(|it| (label, it.clone())));
+        }
+
         if rows.is_empty() {
             rows.push(("rules and maps", "unchanged".to_owned()));
         }
         rows
     }
 
-    /// Says what protection is lost, if any is.
+    /// Says what protection and which exceptions are lost, if any are.
     pub fn warning(&self) -> Option<String> {
         let rules = match self.weakened.len() {
             0 => None,
@@ -106,7 +126,13 @@ impl RuleChanges {
         let maps = (!self.tool_maps.removed.is_empty())
             .then(|| "removes tool maps that relays may use".to_owned());
 
-        let losses: Vec<_> = rules.into_iter().chain(maps).collect();
+        let exceptions = match self.exceptions_dropped.len() {
+            0 => None,
+            1 => Some("drops 1 exception".to_owned()),
+            count => Some(format!("drops {count} exceptions")),
+        };
+
+        let losses: Vec<_> = rules.into_iter().chain(maps).chain(exceptions).collect();
         (!losses.is_empty()).then(|| format!("this activation {}", losses.join(", and ")))
     }
 }
@@ -133,7 +159,7 @@ impl ChangedNames {
 fn strictness(set: &RuleSet, id: &str) -> Option<(Consequence, bool)> {
     let rule = set
         .rule(id)
-        .filter(|rule| rule.stops() && rule.mode == Mode::Enforce)?;
+        .filter(|rule| rule.stops() && rule.mode == Mode::Enforce && !rule.is_exception())?;
     Some((rule.consequence, !set.allows_confirmation([id])))
 }
 

@@ -197,8 +197,12 @@ pub async fn simulate_recent(
 
             match facts.get(&index) {
                 Some(facts) => {
-                    let is_judged =
-                        comparison.judge(proofline_ledger::EntryIndex(index), &decision, facts);
+                    let is_judged = comparison.judge_at(
+                        proofline_ledger::EntryIndex(index),
+                        proofline_ledger::UnixNanos(core.committed_unix_ns),
+                        &decision,
+                        facts,
+                    );
                     ensure!(
                         is_judged,
                         "a node gave other facts than entry {index} has the digest of"

@@ -38,6 +38,9 @@ const QUERIES: [&str; 12] = [
     "rules show",
 ];
 
+const EXCEPTION: &str = r#"@id("exception/merge") @risk("gh pr merge") @tenant("acme") @expires("2400-01-01")
+permit(principal, action, resource);"#;
+
 /// It verifies each of its entries.
 const PYTHON_COLLECTOR: &str = r#"
 import sys
@@ -101,6 +104,22 @@ async fn write_history(mixed: &Mixed) {
     finish_a_call(&relay, "work").await;
     run_shell(&relay, "work", "git push --force origin main", "deny").await;
     run_shell(&relay, "work", "npm publish", "require_approval").await;
+
+    // The release cannot parse an exception, so it is gone before the release approves anything.
+    let exception = mixed
+        .cluster
+        .plan
+        .profile("exception")
+        .with_extension("cedar");
+    fs::write(&exception, EXCEPTION).unwrap();
+    let activate = |rules: &str| {
+        run(&format!(
+            "rules activate {rules} --reason test {REGISTRARS}"
+        ))
+    };
+    activate(&format!("{} --add", exception.display()));
+    run_shell(&relay, "work", "gh pr merge 7", "allow").await;
+    activate("--remove exception/merge");
 
     run_shell(&relay, "suspended", "cargo test", "allow").await;
     run("contain suspend suspended --reason drill --signer RITA");

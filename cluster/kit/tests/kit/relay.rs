@@ -14,6 +14,7 @@ mod devices;
 mod doubt;
 mod editors;
 mod event_forms;
+mod exceptions;
 mod judging;
 mod learned_limits;
 mod limits;

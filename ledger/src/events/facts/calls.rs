@@ -570,7 +570,7 @@ fn claims_no_more(again: &v1::ActionIntent, first: &v1::ActionIntent, version: u
         first
             .resources
             .iter()
-            .any(|known| is_no_stricter(resource, known))
+            .any(|known| is_no_stricter(resource, known, version))
     };
     definitions_agree
         && (!act::sends_out(again) || act::sends_out(first))
@@ -579,7 +579,10 @@ fn claims_no_more(again: &v1::ActionIntent, first: &v1::ActionIntent, version: u
 
 /// Returns whether a resource is the one that the first report named, with no attribute added or
 /// raised. Reporters may have different maps.
-fn is_no_stricter(again: &v1::Resource, first: &v1::Resource) -> bool {
+fn is_no_stricter(again: &v1::Resource, first: &v1::Resource, version: u32) -> bool {
+    // Only a hook knows the repository, and the name of a risk adds none.
+    let is_name =
+        |tag: &str| Feature::Exceptions.is_in(version) && proofline_proto::risk::is_naming_tag(tag);
     let agrees = |again: &str, first: &str| again.is_empty() || again == first;
     again.uri == first.uri
         && again.classification <= first.classification
@@ -587,5 +590,8 @@ fn is_no_stricter(again: &v1::Resource, first: &v1::Resource) -> bool {
         && (again.kind() == v1::ResourceKind::Unspecified || again.kind == first.kind)
         && agrees(&again.system, &first.system)
         && agrees(&again.region, &first.region)
-        && again.tags.iter().all(|tag| first.tags.contains(tag))
+        && again
+            .tags
+            .iter()
+            .all(|tag| first.tags.contains(tag) || is_name(tag))
 }

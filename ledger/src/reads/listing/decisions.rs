@@ -4,6 +4,7 @@
 use proofline_proto::v1;
 
 use super::{next_key, page_start, scoped_id};
+use crate::commands::approvals::approval_digest;
 use crate::entry;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::index::entry_kinds::RAN_DESPITE_BLOCK;
@@ -502,6 +503,41 @@ pub fn asked_in(
     // matches no row.
     let row = row::read::<ApprovalRow>(store, Table::Approvals, &key)?;
     Ok(row.map(|row| (at.collector_id, row.summary())))
+}
+
+/// As [`asked_in`], for a later attempt that an approver's denial of its action has stopped.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+#[doc(hidden)]
+pub fn refused_in(
+    store: &impl Store,
+    index: EntryIndex,
+) -> Result<Option<(String, v1::Approval)>, StoreFault> {
+    let exact = store.get(Table::Entries, &key::entry(index))?;
+    let attempt = || {
+        let (_, core) = entry::parse(&exact?)?;
+        let v1::entry_core::Body::Event(recorded) = core.body? else {
+            return None;
+        };
+        let event = recorded.decode_event().ok()?;
+        let v1::event::Body::ActionIntent(intent) = event.body? else {
+            return None;
+        };
+
+        let session = event.session?.session_id;
+        let agent = event.attribution?.agent?.agent_id;
+        let mut key = key::scoped(&event.tenant_id, &session);
+        key.extend_from_slice(&approval_digest(&event.tenant_id, &session, &agent, &intent).0);
+        (core.decision?.verdict() == v1::Verdict::Deny).then_some((recorded.at?.collector_id, key))
+    };
+    let Some((collector, key)) = attempt() else {
+        return Ok(None);
+    };
+
+    let row = row::read::<ApprovalRow>(store, Table::Approvals, &key)?;
+    let refusal = row.filter(|row| row.verdict() == v1::Verdict::Deny);
+    Ok(refusal.map(|row| (collector, row.summary())))
 }
 
 /// Lists at most `limit` MCP servers of a tenant, registered or only observed, after `after`.

@@ -101,11 +101,23 @@ fn states(
         .unwrap_or_default();
     for index in request.intent_indexes.iter().copied() {
         let is_shared = listing::shares_call(applied, &registration, EntryIndex(index))?;
-        match listing::asked_in(applied, EntryIndex(index))?
-            .filter(|(collector, _)| is_shared || *collector == request.collector_id)
-        {
+        let found = match listing::asked_in(applied, EntryIndex(index))? {
+            None => listing::refused_in(applied, EntryIndex(index))?,
+            asked => asked,
+        };
+        match found.filter(|(collector, _)| is_shared || *collector == request.collector_id) {
             Some((_, approval)) => {
-                response.push_states(state(&approval, now));
+                let state = state(&approval, now);
+                let denial = match state {
+                    ApprovalState::Denied => {
+                        listing::operator_decision(applied, EntryIndex(approval.resolved_index))?
+                    }
+                    _ => None,
+                };
+                response.push_states(state);
+                response
+                    .denial_reasons
+                    .push(denial.map_or_else(String::new, |it| it.reason));
                 response.request_indexes.push(approval.intent_index);
             }
             None => {

@@ -147,7 +147,7 @@ pub(crate) enum OutletRegistration {
     Webhook {
         #[command(flatten)]
         common: OutletArguments,
-        /// Also send each new approval request, with the command that resolves it
+        /// Also send each new approval request, with the command that resolves it, and its answer
         #[arg(long, conflicts_with = "escalations_only")]
         approvals: bool,
         /// Also send findings of this severity or higher, once per rule and session
@@ -172,7 +172,7 @@ Example:\n  proofline cluster outlet register slack on-call --tenant acme --key-
     Slack {
         #[command(flatten)]
         common: OutletArguments,
-        /// Also send each new approval request
+        /// Also send each new approval request, and its answer
         #[arg(long, conflicts_with = "escalations_only")]
         approvals: bool,
         /// Also send findings of this severity or higher, once per rule and session
@@ -579,10 +579,12 @@ fn pending_row(pending: &v1::PendingDelivery) -> [String; 4] {
         .as_ref()
         .map(v1::Signal::kind)
         .unwrap_or_default();
-    let is_of_event = matches!(
-        kind,
-        v1::SignalKind::ApprovalWaits | v1::SignalKind::Finding
-    );
+    // The answer to a request has the same kind, and a later ordinal.
+    let is_of_event = pending.ordinal == 0
+        && matches!(
+            kind,
+            v1::SignalKind::ApprovalWaits | v1::SignalKind::Finding
+        );
     let about = about(pending.containment_id, is_of_event, pending.entry_index);
     [
         pending.entry_index.to_string(),

@@ -226,7 +226,7 @@ fn compare(decision_file: &DecisionFile) -> Result<DecisionComparison> {
     }
 
     let facts = v1::Facts::decode(exact.as_slice())?;
-    let again = rules.evaluate(&facts);
+    let again = rules.evaluate_at(&facts, proofline_ledger::UnixNanos(core.committed_unix_ns));
     let is_from_rules = |finding: &&v1::Finding| finding.kind() != v1::FindingKind::BuiltIn;
     let recorded: BTreeSet<String> = decision
         .findings

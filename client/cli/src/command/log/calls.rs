@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use clap::{Args, builder::PossibleValuesParser};
-use proofline_proto::v1::Dimension;
+use proofline_proto::{feature::Feature, v1::Dimension};
 use proofline_verifier::escape;
 use proofline_views::{
     Connection,
-    calls::{self, CallFilter, CallOutcome, CallRow, CallTable, CallVerdict},
+    calls::{self, CallFilter, CallOutcome, CallRow, CallTable, CallVerdict, RiskGroup},
     describe, lineage,
-    rules::RuleDescriptions,
+    rules::{self, RuleDescriptions},
 };
 
 use crate::{
@@ -38,6 +38,7 @@ Exit code 4: the result is incomplete.
 
 Examples:
   proofline log calls --verdict deny --from 24h --tenant acme
+  proofline log calls --verdict held --by-risk --from 30d --tenant acme
   proofline log calls --person 00u1 --from yesterday --to today --tenant acme
   proofline log calls --resource 'postgres://prod/*' --tenant acme --format csv > calls.csv")]
 pub(crate) struct CallsArguments {
@@ -86,6 +87,9 @@ pub(crate) struct CallsArguments {
     /// Show only this many of the newest [default: 100 in a table, else all]
     #[arg(long, value_name = "N")]
     pub(super) limit: Option<usize>,
+    /// Group the held calls by their risks, with the command that makes an exception for each
+    #[arg(long, conflicts_with_all = ["format", "limit"])]
+    pub(super) by_risk: bool,
     /// Print CSV
     #[arg(long, value_parser = ["csv"])]
     pub(super) format: Option<String>,
@@ -138,6 +142,21 @@ pub(super) async fn run(
             let query = lineage::Window::default().entries_of(starts.collect());
             notes.extend(suggestion::reason(&query, "", connection).await?);
         }
+    }
+
+    if arguments.by_risk {
+        if !Feature::Exceptions.is_in(rules::apply_version(connection).await?) {
+            notes.push(
+                "risks are named from apply version 6 on: run `proofline cluster upgrade`"
+                    .to_owned(),
+            );
+        }
+        let groups = table.group_by_risk(&arguments.tenant);
+        let text = groups_text(&groups);
+        table.by_risk = Some(groups);
+        return Ok(CommandOutput::new(text, table)
+            .with_note(notes.join("\n"))
+            .with_exit(exit));
     }
 
     if arguments.format.is_some() {
@@ -258,6 +277,35 @@ async fn reasons(calls: impl Iterator<Item = &CallRow>, connection: &Connection)
     described
         .map(|id| escape(&format!("{id}: {}", rules.of(id))))
         .collect()
+}
+
+fn groups_text(groups: &[RiskGroup]) -> String {
+    let row = |group: &RiskGroup| {
+        [
+            group
+                .risk
+                .as_deref()
+                .unwrap_or("(no exception can cover these)")
+                .to_owned(),
+            group.repository.as_deref().unwrap_or("-").to_owned(),
+            group.held.to_string(),
+            group.approved.to_string(),
+            group.confirmed.to_string(),
+            group.refused.to_string(),
+        ]
+    };
+    let headings = [
+        "RISK",
+        "REPOSITORY",
+        "HELD",
+        "APPROVED",
+        "CONFIRMED",
+        "REFUSED",
+    ];
+    let table = whole_lines(headings, groups.iter().map(row));
+
+    let commands = groups.iter().filter_map(|it| it.command.as_deref());
+    commands.fold(table + "\n", |text, command| text + &escape(command) + "\n")
 }
 
 fn row(call: &CallRow) -> [String; 10] {

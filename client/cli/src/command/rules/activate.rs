@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
-use proofline_ledger::{ENGINE, Mode};
+use proofline_ledger::{ENGINE, Rule, RuleSet};
 use proofline_proto::{
     feature::Feature,
     v1::{self, command::Action},
@@ -64,16 +64,14 @@ pub(super) async fn run(
     arguments: ActivateArguments,
     connection: &Connection,
 ) -> Result<CommandOutput> {
-    let mut set = arguments.rules.load()?;
+    let loaded = arguments.rules.load()?;
     let mut maps = bundle::read_maps(&arguments.tools)?;
 
     let active = views::rules::activated(None, connection).await?.value;
     let active_set = active.parse()?;
     let active_maps = active.bundled_maps();
-    if arguments.rules.add {
-        set = pack::extend(active_set.as_ref(), set)?;
-    }
-    if !arguments.no_tools && (arguments.rules.add || maps.is_empty()) {
+    let set = arguments.rules.applied_to(active_set.as_ref(), loaded)?;
+    if !arguments.no_tools && (arguments.rules.keeps_active() || maps.is_empty()) {
         maps = bundle::extend(active_maps.clone(), maps);
     }
 
@@ -94,11 +92,8 @@ pub(super) async fn run(
             changes.weakened.join(", ")
         );
 
-        let is_enforcing = set
-            .rules()
-            .any(|rule| rule.stops() && rule.mode == Mode::Enforce);
         ensure!(
-            !is_enforcing || changes.tool_maps.removed.is_empty(),
+            !set.enforces_any() || changes.tool_maps.removed.is_empty(),
             "enforced rules may need these tool maps, which would be removed: {}. Keep them with \
              --add, or give --demote",
             changes.tool_maps.removed.join(", ")
@@ -130,6 +125,14 @@ pub(super) async fn run(
     } else {
         (set.text().to_owned(), None)
     };
+
+    let has_exception = |set: &RuleSet| set.rules().any(Rule::is_exception);
+    if has_exception(&set) && !active_set.as_ref().is_some_and(has_exception) {
+        errln!(
+            "warning: this is the first exception. Command lines and consoles before release 0.6.0 \
+             cannot parse it, and then fail to approve calls"
+        );
+    }
 
     err!("{}", warnings(&set));
     if let Some(notice) = set.observing_notice() {

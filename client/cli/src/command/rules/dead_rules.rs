@@ -54,7 +54,7 @@ pub(super) fn warnings(set: &RuleSet, activated: &ToolMap) -> String {
         Some(format!("warning: rule {id} {}\n", escape(&problem)))
     };
     set.rules()
-        .filter(|rule| !pack::is_general(&rule.id))
+        .filter(|rule| !pack::is_general(&rule.id) && !rule.is_exception())
         .filter_map(|rule| warning(&rule.id))
         .collect()
 }

@@ -10,6 +10,8 @@ use clap::Args;
 use proofline_ledger::{RuleProblem, RuleSet};
 use proofline_views::rules::format_problems;
 
+use super::exception::ExceptionArguments;
+
 /// The value of `--observe` that names no file.
 const ALL: &str = "*";
 
@@ -53,7 +55,7 @@ pub(super) fn is_general(id: &str) -> bool {
 #[derive(Debug, Args)]
 pub(crate) struct Selection {
     /// Cedar files or shipped packs (proofline, coding-agents, airline), combined into one set
-    #[arg(required = true, value_name = "FILE")]
+    #[arg(required_unless_present_any = ["except", "remove"], value_name = "FILE")]
     rules: Vec<PathBuf>,
     /// Let the rules record findings, and stop nothing. Containments still apply. With =FILE, only
     /// those of this file or pack; repeatable
@@ -62,10 +64,44 @@ pub(crate) struct Selection {
     observe: Vec<PathBuf>,
     /// Keep the rules and tool maps in force, and add these. One with the same id or name is replaced
     #[arg(long)]
-    pub(super) add: bool,
+    add: bool,
+    /// Remove this rule or exception. Implies --add; repeatable
+    #[arg(long, value_name = "ID")]
+    remove: Vec<String>,
+    #[command(flatten)]
+    exception: ExceptionArguments,
 }
 
 impl Selection {
+    /// Returns whether the rules and tool maps in force are the starting point.
+    pub(super) fn keeps_active(&self) -> bool {
+        self.add || self.exception.except.is_some() || !self.remove.is_empty()
+    }
+
+    /// Applies the options to the set in force. `loaded` is the result of [`Self::load`].
+    pub(super) fn applied_to(&self, active: Option<&RuleSet>, loaded: RuleSet) -> Result<RuleSet> {
+        let mut set = extend(active.filter(|_| self.keeps_active()), loaded)?;
+        if let Some(text) = self.exception.to_cedar()? {
+            let exception = RuleSet::parse(&text).map_err(|it| invalid("the exception", &it))?;
+            set = extend(Some(&set), exception)?;
+        }
+
+        for id in &self.remove {
+            let (_, span) = set
+                .spans()
+                .find(|(known, _)| *known == id.as_str())
+                .with_context(|| {
+                    format!(
+                        "no rule or exception has the id {id:?}: `proofline rules show` lists them"
+                    )
+                })?;
+            let mut text = set.text().to_owned();
+            text.replace_range(span, "");
+            set = RuleSet::parse(&text).map_err(|problems| invalid("the rules", &problems))?;
+        }
+        Ok(set)
+    }
+
     pub(super) fn observes(&self) -> bool {
         !self.observe.is_empty()
     }
@@ -98,10 +134,14 @@ pub(super) fn load(given: &[PathBuf]) -> Result<RuleSet> {
 }
 
 /// Adds rules to the set in force. One whose id exists takes that rule's place in the text.
-pub(super) fn extend(active: Option<&RuleSet>, added: RuleSet) -> Result<RuleSet> {
+fn extend(active: Option<&RuleSet>, added: RuleSet) -> Result<RuleSet> {
     let Some(active) = active else {
         return Ok(added);
     };
+    if added.text().is_empty() {
+        return RuleSet::parse(active.text()).map_err(|it| invalid("the rules in force", &it));
+    }
+
     let source = |(id, span)| Some((id, added.text().get(span)?));
     let mut sources: BTreeMap<&str, &str> = added.spans().filter_map(source).collect();
 

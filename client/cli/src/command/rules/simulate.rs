@@ -58,9 +58,9 @@ pub(super) async fn run(
 ) -> Result<CommandOutput> {
     let window = (!arguments.recent).then_some((arguments.from, arguments.to));
     let mut set = arguments.rules.load()?;
-    if arguments.rules.add {
+    if arguments.rules.keeps_active() {
         let active = views::rules::activated(None, connection).await?.parse()?;
-        set = pack::extend(active.as_ref(), set)?;
+        set = arguments.rules.applied_to(active.as_ref(), set)?;
     }
 
     let set = pack::fit(&set, views::rules::apply_version(connection).await?)?;

@@ -10,7 +10,7 @@ use crate::{
     program::{ProgramKind, ProgramTable, program_name},
     shell::Dialect,
     spec::ToolSpec,
-    sql,
+    sql::is_sql,
     text_search::leaves,
     verbs::{has, verb_by_name, words},
 };
@@ -322,27 +322,4 @@ fn texts(value: &Value) -> impl Iterator<Item = &str> {
         .filter_map(|(_, value)| value.as_str())
         .filter(|text| is_sql(text));
     items.iter().filter_map(Value::as_str).chain(statements)
-}
-
-/// Tells a statement from a search for "update docs".
-fn is_sql(text: &str) -> bool {
-    const CLAUSES: [&str; 8] = [
-        "database", "from", "index", "into", "schema", "set", "table", "view",
-    ];
-
-    let text = text.trim_start();
-    let has_clause = || {
-        let mut words = text.split(|letter: char| !letter.is_ascii_alphabetic());
-        words.any(|word| {
-            CLAUSES
-                .iter()
-                .any(|clause| clause.eq_ignore_ascii_case(word))
-        })
-    };
-    let is_shouted = text
-        .chars()
-        .take(4)
-        .all(|letter| letter.is_ascii_uppercase());
-    (sql::has_verb(text) || text.starts_with("--") || text.starts_with("/*"))
-        && (is_shouted || has_clause())
 }

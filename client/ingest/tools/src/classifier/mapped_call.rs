@@ -14,6 +14,7 @@ use crate::{
     json_path::{CallValues, Expansion, JsonPath, PathRoot, SubjectMapper},
     map::ToolMap,
     outline::OutlineBuilder,
+    risks::RiskNames,
     shell::{self, Dialect},
     spec::{AmountSource, Comparison, CountLimit, ToolResource, ToolSpec},
     tags::settle_qualifiers,
@@ -39,6 +40,7 @@ pub(super) struct MappedIntent {
     pub(super) outline: OutlineBuilder,
     /// Whether it has commands or statements, and all of them only read.
     pub(super) only_reads: bool,
+    pub(super) risks: RiskNames,
 }
 
 impl MappedCall<'_> {
@@ -136,6 +138,7 @@ impl MappedCall<'_> {
             effects.add_files_of(*guessed);
         }
         effects.finish(&mut meaning);
+        let risks = RiskNames::of(&meaning.resources, &effects.risks, &tool, before.workspace);
         settle_qualifiers(&mut meaning.resources);
         let only_reads = effects.only_reads();
 
@@ -178,6 +181,7 @@ impl MappedCall<'_> {
             files,
             outline: effects.outline,
             only_reads,
+            risks,
         }
     }
 

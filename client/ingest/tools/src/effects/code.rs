@@ -43,8 +43,10 @@ static STARTS_PROGRAMS: Pattern = pattern!(
 );
 static RUNS_TEXT: Pattern = pattern!(
     r"(^|[^.\w])(eval|exec|__import__|Function)\s*\(|\b(importlib|ctypes|runInThisContext|runInNewContext)\b"
-    r"|\bgetattr\s*\(\s*(os|shutil|__builtins__)|\brequire\s*\(\s*[\w`]|\b(fs|os)\s*\["
+    r"|\bgetattr\s*\(\s*(os|shutil|__builtins__)|\brequire\s*\(\s*[\w`]"
 );
+/// JavaScript's way to name a module's function at run time. In Python it indexes a list.
+static COMPUTED_MEMBER: Pattern = pattern!(r"\b(fs|os)\s*\[");
 static WRITES: Pattern = pattern!(
     r#"\b(write_text|write_bytes|writeFile|appendFile|copyFile|rename|shutil\.(copy|move))|\bopen\s*\(.*['"][wa]"#
 );
@@ -395,7 +397,11 @@ impl Walker<'_> {
         if RUNS_SQL.is_in(&code) && !strings.iter().any(|string| string.contains(":memory:")) {
             self.inline_sql(interpreter, &strings);
         }
-        if RUNS_TEXT.is_in(&code) || text.starts_with('$') && !text.contains([' ', ';']) {
+        let computes_member = !interpreter.starts_with("py") && COMPUTED_MEMBER.is_in(&code);
+        if RUNS_TEXT.is_in(&code)
+            || computes_member
+            || text.starts_with('$') && !text.contains([' ', ';'])
+        {
             self.not_understood("generated code");
         }
         if PRINTS_ENVIRONMENT.is_in(&code) {
@@ -472,6 +478,7 @@ mod tests {
             &DELETES,
             &STARTS_PROGRAMS,
             &RUNS_TEXT,
+            &COMPUTED_MEMBER,
             &WRITES,
             &PRINTS_ENVIRONMENT,
             &RUNS_SQL,

@@ -8,17 +8,21 @@ use crate::{
     nosql,
     program::Effect,
     sql::{self, SqlEffect},
+    verbs::has,
     workspace::Workspace,
 };
 
 /// Variables from which clients take their server, beside those that are targets.
-const HOST_VARIABLES: [&str; 5] = [
+pub(super) const HOST_VARIABLES: [&str; 5] = [
     "CLICKHOUSE_HOST",
     "MYSQL_HOST",
     "PGHOSTADDR",
     "PGSERVICE",
     "SQLCMDSERVER",
 ];
+
+/// Options and subcommands that announce a statement.
+const STATEMENT_WORDS: &str = "c command e execute q query sql";
 
 /// Where a database is. The further away, the fewer statements are ordinary work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,11 +106,14 @@ impl Walker<'_> {
             .into_iter()
             .max()
             .map_or(Effect::Harmless, |effect| location.judge(effect));
-        self.effects.add(
-            effect,
-            self.command_uri(command, effect),
-            command.is_production,
-        );
+        if effect == Effect::Discard && self.is_on_loopback(command) {
+            self.add_own_work(command, effect);
+        } else {
+            let uri = self.command_uri(command, effect);
+            let risk = self.risk_of_step(command, effect);
+            self.effects
+                .add_named(effect, uri, command.is_production, risk);
+        }
         Stream::Unknown
     }
 
@@ -145,6 +152,42 @@ impl Walker<'_> {
         scripts
     }
 
+    /// Returns whether a program that is no database client is given a statement that loses data,
+    /// and adds that to its step.
+    pub(super) fn find_lossy_statement(&mut self, command: &Command<'_>) -> bool {
+        let mut is_found = false;
+        for (before, word) in [&command.name]
+            .into_iter()
+            .chain(command.words)
+            .zip(command.words)
+        {
+            let attached = word.split_once('=').filter(|_| word.starts_with("--"));
+            let (before, text) = attached.unwrap_or((before.as_str(), word.as_str()));
+
+            // A title such as "Delete from cart" is neither in capitals nor announced as a statement.
+            let is_meant = text
+                .chars()
+                .take(4)
+                .all(|letter| letter.is_ascii_uppercase())
+                || has(STATEMENT_WORDS, before.trim_start_matches('-'))
+                || command
+                    .invocation
+                    .texts()
+                    .take(3)
+                    .any(|it| has(STATEMENT_WORDS, it));
+            let is_statement = text.contains(char::is_whitespace) && sql::is_sql(text);
+            if is_statement
+                && is_meant
+                && self.spend(text.len())
+                && gravest(text) >= SqlEffect::MassChange
+            {
+                self.effects.read_statements(text);
+                is_found = true;
+            }
+        }
+        is_found
+    }
+
     /// Judges those strings of inline code that are statements. Where it connects to is not known.
     pub(super) fn inline_sql(&mut self, interpreter: &str, strings: &[&str]) {
         for text in strings
@@ -160,7 +203,7 @@ impl Walker<'_> {
         }
     }
 
-    fn database_location(&self, command: &Command<'_>) -> DatabaseLocation {
+    pub(super) fn database_location(&self, command: &Command<'_>) -> DatabaseLocation {
         let is_file = ["duckdb", "sqlite"]
             .iter()
             .any(|name| command.name.starts_with(name));

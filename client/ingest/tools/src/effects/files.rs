@@ -153,6 +153,7 @@ impl Walker<'_> {
         let is_all = removal == Removal::Recursive;
         let effect = match self.workspace.locate(path) {
             _ if is_all && self.workspace.is_vital(path) => Effect::Destroy,
+            Location::InProject if is_all && self.workspace.may_lose_work(path) => Effect::Discard,
             Location::Temporary | Location::InProject => return,
             Location::Project | Location::Outside => Effect::Discard,
         };

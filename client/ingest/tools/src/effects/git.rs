@@ -30,6 +30,13 @@ impl Walker<'_> {
             self.forget_branch(invocation);
         }
 
+        self.has_new_repository |= matches!(
+            operands.as_slice(),
+            ["clone" | "init", ..]
+                | ["repo", "clone" | "fork" | "set-default", ..]
+                | ["submodule", ..]
+        );
+
         let directory = self.git_directory(invocation);
         let is_temporary = |path: &str| {
             self.workspace.locate(&self.resolve_in(&directory, path)) == Location::Temporary
@@ -51,6 +58,17 @@ impl Walker<'_> {
             {
                 Effect::Harmless
             }
+            (
+                Effect::Discard,
+                [
+                    "checkout" | "clean" | "reset" | "restore" | "rm" | "switch",
+                    ..,
+                ],
+            ) if self.workspace.is_scratch(&directory)
+                && !self.variables.is_set("GIT_WORK_TREE") =>
+            {
+                Effect::Harmless
+            }
             (Effect::Discard, ["checkout" | "restore", paths @ ..])
                 if in_conflict
                     && invocation.has(&["--ours", "--theirs"])
@@ -60,6 +78,25 @@ impl Walker<'_> {
             }
             (effect, _) => effect,
         })
+    }
+
+    /// Returns the `origin` of the repository in which a command acts, if that is certain.
+    pub(super) fn repository_of(&self, command: &Command<'_>) -> Option<String> {
+        let invocation = &command.invocation;
+        let names_another = || {
+            invocation.has(&["-R", "--repo"]) || invocation.texts().any(|word| word.contains('/'))
+        };
+        let directory = match command.name.as_str() {
+            "git" => self.git_directory(invocation),
+            "gh" | "glab" if names_another() || self.variables.is_set("GIT_DIR") => return None,
+            _ => self.workspace.cwd.clone(),
+        };
+
+        // A repository that the line has made may lie inside a known one.
+        let origin = self.workspace.origin_at(&directory);
+        origin
+            .filter(|_| !self.has_new_repository)
+            .map(str::to_owned)
     }
 
     /// Judges a push that names no branch as if it named the current one.

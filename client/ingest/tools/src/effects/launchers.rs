@@ -100,39 +100,71 @@ impl Command<'_> {
 }
 
 impl Walker<'_> {
-    /// Holds a command that the table says nothing about, if a verb of its task or subcommand shows a risk.
-    pub(super) fn guess_by_verb(&mut self, command: &Command<'_>, known: Option<&ProgramSpec>) {
-        // A map without programs, as in release 0.2, judges commands by its own conditions.
-        if self.programs.is_empty() {
-            return;
-        }
-
+    /// Holds a command that the table says nothing about, if a verb of its task or subcommand, or a
+    /// statement among its operands, shows a risk. Returns whether the developer answers for one.
+    pub(super) fn guess_risk(
+        &mut self,
+        command: &Command<'_>,
+        known: Option<&ProgramSpec>,
+    ) -> bool {
         let invocation = &command.invocation;
         let is_rehearsal = invocation.is_rehearsal()
             || command.words.last().is_some_and(|word| word == "-h")
             || (command.name.ends_with("make") && invocation.has(&["-n"]));
-        let Some((risk, verb)) = self.named_risk(command, known).filter(|_| !is_rehearsal) else {
-            return;
-        };
 
-        let effect = if risk == NamedRisk::Deploys {
-            Effect::Deploy
-        } else {
-            Effect::Discard
-        };
-        if !command
-            .launched_name()
-            .is_some_and(|name| name.contains(verb))
+        // A map without programs, as in release 0.2, judges commands by its own conditions.
+        if self.programs.is_empty() || is_rehearsal {
+            return false;
+        }
+
+        let by_verb = self.named_risk(command, known);
+        if let Some((_, verb)) = by_verb
+            && !command
+                .launched_name()
+                .is_some_and(|name| name.contains(verb))
         {
             self.effects.outline.add_word(verb);
         }
+        let loses_data =
+            self.may_take_statements(command, known) && self.find_lossy_statement(command);
+        let effect = match by_verb {
+            None if !loses_data => return false,
+            Some((NamedRisk::Deploys, _)) if !loses_data => Effect::Deploy,
+            _ => Effect::Discard,
+        };
         self.effects.outline.add_effect(effect.in_outline());
 
         let is_production = command.context.is_production
             || command.words.iter().any(|word| names_production(word));
-        let is_local = risk == NamedRisk::Removes && !is_production && !is_client(command);
+        let is_local = !is_production && !self.names_host(command);
+
+        // The step shows only the first verb, and no operand.
+        let verbs = invocation.operands.iter().filter_map(risk_of).count();
+        let risk = self
+            .risk_of_step(command, effect)
+            .filter(|_| is_local && verbs <= 1);
         let uri = self.command_uri(command, effect);
-        self.guess(|walker| walker.add_doubt(effect, uri, is_local));
+        self.guess(|walker| {
+            walker.note_owner(&uri, is_local);
+            walker.effects.add_named(effect, uri, false, risk);
+        });
+        is_local
+    }
+
+    fn may_take_statements(&self, command: &Command<'_>, known: Option<&ProgramSpec>) -> bool {
+        if known.is_some() {
+            return command.spec.remote && is_client(command);
+        }
+
+        // A wrapper may hand them to a search, or to a client that judges them itself.
+        let mut operands = command
+            .invocation
+            .operands
+            .iter()
+            .take(SUBCOMMAND_WORDS_MAX);
+        let wraps =
+            operands.any(|it| self.has_own_operands(command.words.split_at(it.position).1, ""));
+        !wraps && !has(LOCAL_PROGRAMS, &command.name)
     }
 
     fn named_risk(
@@ -166,7 +198,7 @@ impl Walker<'_> {
         };
 
         let is_launcher = command.launched().is_some() && !command.runs_remotely();
-        let mut previous = "";
+        let (mut previous, mut has_subcommand) = ("", false);
         let subcommand = operands
             .get(start..)?
             .iter()
@@ -177,7 +209,16 @@ impl Walker<'_> {
                 return None;
             }
 
-            match risk_of(operand) {
+            // In `sessionctl attach drop-legacy-api`, the last word is a name.
+            let is_name = has_subcommand
+                && !is_launcher
+                && !is_client(command)
+                && operand.text.contains(['-', '_'])
+                && !operand.text.contains(':')
+                && !starts_task(previous);
+            has_subcommand |= !operand.may_be_value;
+
+            match risk_of(operand).filter(|_| !is_name) {
                 // Applying migrations is ordinary work under every other name.
                 Some((NamedRisk::Deploys, _)) if previous == "migrate" => return None,
                 // After a task or a script, `delete-user` is more likely the name of a test or a branch.
@@ -213,6 +254,13 @@ impl Walker<'_> {
 fn is_client(command: &Command<'_>) -> bool {
     let spec = command.spec;
     (spec.remote || !spec.sends.is_empty()) && matches!(spec.kind, None | Some(ProgramKind::Names))
+}
+
+/// Returns whether the operand after this one is a task.
+fn starts_task(word: &str) -> bool {
+    [TASK_RUNNERS, SCRIPT_RUNNERS, RUN_WORDS, "exec"]
+        .iter()
+        .any(|list| has(list, word))
 }
 
 /// A path or a sentence is no verb, and an option's value only if it is nothing else.

@@ -104,7 +104,11 @@ impl Walker<'_> {
             let mut name = CommandName::new(&command.name);
             name.push(&method, known_method);
             name.push(host, is_host.then_some(host));
-            self.effects.add(effect, name.uri("command", ""), false);
+            let risk = self
+                .risk_of_step(command, effect)
+                .filter(|_| is_host && known_method.is_some());
+            self.effects
+                .add_named(effect, name.uri("command", ""), false, risk);
         }
 
         let named = invocation
@@ -216,13 +220,18 @@ impl Walker<'_> {
         let mut name = CommandName::new(&command.name);
         let shown = self.shown_target(host).filter(|_| is_host);
         name.push(host, shown.as_deref());
-        if let Some(host) = shown {
-            self.effects.outline.add_target(&host);
+        if let Some(host) = &shown {
+            self.effects.outline.add_target(host);
         }
+        let risk = shown.and_then(|_| self.risk_of_step(command, effect));
 
         self.effects.uses_network = true;
-        self.effects
-            .add(effect, name.uri("command", ""), names_production(host));
+        self.effects.add_named(
+            effect,
+            name.uri("command", ""),
+            names_production(host),
+            risk,
+        );
     }
 }
 

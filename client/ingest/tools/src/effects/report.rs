@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use proofline_privacy::{DIGEST_BYTES, with_digest};
+use proofline_proto::risk::Risk;
 use proofline_proto::v1::{self, CallEffect, Classification, Egress, RiskTier};
 
 use crate::{
@@ -31,6 +32,8 @@ const DENIAL_TAGS: [&str; 8] = [
 pub(crate) struct LineEffects {
     /// Each effect with its URI, and whether it is in production.
     findings: BTreeSet<(Effect, String, bool)>,
+    /// The URI of each finding that is a risk, with its name if it has one.
+    pub(crate) risks: Vec<(String, Option<Risk>)>,
     /// The files whose content a command may show, by their one name.
     pub(crate) reads: BTreeSet<String>,
     /// The files that are written, moved or removed.
@@ -61,8 +64,19 @@ pub(crate) struct LineEffects {
 }
 
 impl LineEffects {
+    /// Notes an effect that no exception can name.
+    pub(super) fn add(&mut self, effect: Effect, uri: String, is_production: bool) {
+        self.add_named(effect, uri, is_production, None);
+    }
+
     /// A harmless command or a read is noted only in production.
-    pub(super) fn add(&mut self, effect: Effect, mut uri: String, is_production: bool) {
+    pub(super) fn add_named(
+        &mut self,
+        effect: Effect,
+        mut uri: String,
+        is_production: bool,
+        risk: Option<Risk>,
+    ) {
         self.has_other_commands |= effect != Effect::Read;
         self.has_reads |= effect == Effect::Read;
         self.outline.add_effect(effect.in_outline());
@@ -71,7 +85,12 @@ impl LineEffects {
         if uri.len() > URI_BYTES_MAX + DIGEST_BYTES {
             uri = with_digest(uri.split_at(uri.floor_char_boundary(URI_BYTES_MAX)).0, &uri);
         }
-        if is_production || !matches!(effect, Effect::Harmless | Effect::Read) {
+
+        let is_harmless = matches!(effect, Effect::Harmless | Effect::Read);
+        if !is_harmless {
+            self.risks.push((uri.clone(), risk));
+        }
+        if is_production || !is_harmless {
             self.findings.insert((effect, uri, is_production));
         }
     }
@@ -95,6 +114,7 @@ impl LineEffects {
     /// Takes over the files of guessed commands, once the conditions have judged the certain ones.
     pub(crate) fn add_files_of(&mut self, guessed: Self) {
         self.files.extend(guessed.files);
+        self.risks.extend(guessed.risks);
         self.reads.extend(guessed.reads);
         self.writes.extend(guessed.writes);
         self.changed_files.extend(guessed.changed_files);
@@ -185,6 +205,7 @@ impl LineEffects {
         matches!(
             effect,
             Effect::Change
+                | Effect::Deploy
                 | Effect::Discard
                 | Effect::Rewrite
                 | Effect::Secret

@@ -1,12 +1,14 @@
-//! Names a command in the outline of its call.
+//! Names a command in the outline of its call, and as a risk.
 //!
 //! Invariant: only words of the table of programs, declared targets, and the plain names of
 //! programs, scripts and tasks are shown.
 
-use super::{Command, Walker, naming::TargetForm};
+use proofline_proto::risk::Risk;
+
+use super::{Command, Walker, database::HOST_VARIABLES, naming::TargetForm};
 use crate::{
     outline::OuterStep,
-    program::{Operand, ProgramKind, ProgramSpec, program_name},
+    program::{Effect, Operand, ProgramKind, ProgramSpec, program_name},
 };
 
 /// Stands for a program whose name may be a secret.
@@ -14,6 +16,24 @@ const UNNAMED: &str = "?";
 const NAME_BYTES_MAX: usize = 40;
 /// A word with more digits is no plain word.
 const DIGITS_MAX: usize = 2;
+/// With these a command reaches more than its step names, or something else.
+const WIDENING_GIT_OPTIONS: [&str; 7] = [
+    "-c",
+    "--all",
+    "--branches",
+    "--exec",
+    "--follow-tags",
+    "--receive-pack",
+    "--repo",
+];
+const REROUTING_OPTIONS: [&str; 6] = [
+    "-K",
+    "-x",
+    "--config",
+    "--connect-to",
+    "--proxy",
+    "--resolve",
+];
 const SCRIPT_ENDINGS: [&str; 14] = [
     ".bash", ".bat", ".cjs", ".js", ".mjs", ".mts", ".php", ".pl", ".ps1", ".py", ".rb", ".sh",
     ".ts", ".tsx",
@@ -90,6 +110,64 @@ impl Walker<'_> {
             self.effects.outline.add_target(&target);
         }
         outer
+    }
+
+    /// Names the risk of a command by its step so far. Returns `None` if the step leaves out what
+    /// the command acts on, because the same name would then stand for any target.
+    pub(super) fn risk_of_step(&self, command: &Command<'_>, effect: Effect) -> Option<Risk> {
+        if self.is_guessing || self.is_on_server || self.hides_a_target(command) {
+            return None;
+        }
+        let step = self.effects.outline.current_step()?;
+        if step.is_empty() || step.starts_with(UNNAMED) {
+            return None;
+        }
+
+        // `git push origin +v1` has the step of `git push origin v1`.
+        let suffix = if effect == Effect::Rewrite {
+            " (rewrite)"
+        } else {
+            ""
+        };
+        Some(Risk {
+            name: format!("{step}{suffix}"),
+            repository: self.repository_of(command),
+        })
+    }
+
+    fn hides_a_target(&self, command: &Command<'_>) -> bool {
+        let (spec, invocation) = (command.spec, &command.invocation);
+        let is_download = spec.kind == Some(ProgramKind::Download);
+        let is_unshown = |word: &str| {
+            word.starts_with(['$', '`'])
+                || word.contains("host=")
+                || (word.contains("://") && !is_download)
+        };
+
+        let declared = spec.target_operands(invocation);
+        let has_hidden_operand = declared.iter().any(|operand| {
+            command.may_be_secret(operand) || self.shown_target(destination(operand.text)).is_none()
+        });
+        let has_hidden_option = self.named_targets(command).iter().any(|target| {
+            target.shown.is_none()
+                || match target.form {
+                    TargetForm::Option => false,
+                    TargetForm::Variable => !spec.remote,
+                    TargetForm::Attached => true,
+                }
+        });
+
+        has_hidden_operand
+            || has_hidden_option
+            || (command.name == "git" && invocation.has(&WIDENING_GIT_OPTIONS))
+            || (is_download && invocation.has(&REROUTING_OPTIONS))
+            || invocation.texts().any(is_unshown)
+            || invocation
+                .values(&spec.target)
+                .any(|it| it.contains(char::is_whitespace))
+            || HOST_VARIABLES
+                .iter()
+                .any(|name| self.variables.is_set(name))
     }
 }
 

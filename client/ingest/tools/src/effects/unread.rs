@@ -31,12 +31,16 @@ impl Walker<'_> {
     }
 
     pub(super) fn add_doubt(&mut self, effect: Effect, uri: String, is_local: bool) {
+        self.note_owner(&uri, is_local);
+        self.effects.add(effect, uri, false);
+    }
+
+    pub(super) fn note_owner(&mut self, uri: &str, is_local: bool) {
         if is_local {
-            self.effects.own_commands.insert(uri.clone());
+            self.effects.own_commands.insert(uri.to_owned());
         } else {
             self.effects.may_be_shared = true;
         }
-        self.effects.add(effect, uri, false);
     }
 
     /// Guesses at the texts that something unread is given. Returns whether they name nothing remote or vital.

@@ -119,6 +119,56 @@ impl Walker<'_> {
         words
     }
 
+    /// Expands the words of a command once for each turn of the loops whose variables they use. If
+    /// those are too many, each word gives all its values in one command.
+    pub(super) fn expand_turns(&mut self, words: &[String], input: &Stream) -> Vec<Vec<String>> {
+        let used = words.iter().flat_map(|word| word.split('$').skip(1));
+        let loops: BTreeMap<_, _> = used
+            .filter_map(|rest| {
+                rest.split(|it: char| !it.is_ascii_alphanumeric() && it != '_')
+                    .next()
+            })
+            .filter_map(|name| self.variables.values.get_key_value(name))
+            .filter(|(_, values)| values.len() > 1)
+            .collect();
+        let turns = loops
+            .values()
+            .fold(1_usize, |turns, it| turns.saturating_mul(it.len()));
+
+        // A command costs its text several times over.
+        let texts = words
+            .iter()
+            .map(String::len)
+            .chain(loops.values().copied().flatten().map(String::len));
+        let input_bytes = if let Stream::Text(text) = input {
+            text.len()
+        } else {
+            0
+        };
+        let bytes = texts.sum::<usize>() + input_bytes;
+        if turns == 1 || turns > ALTERNATIVES_MAX || 16 * turns * bytes > self.budget {
+            return vec![words.iter().flat_map(|word| self.expand(word)).collect()];
+        }
+
+        let loops: Vec<_> = loops
+            .into_iter()
+            .map(|(name, values)| (name.clone(), values.clone()))
+            .collect();
+        let mut commands = Vec::new();
+        for mut turn in 0..turns {
+            for (name, values) in &loops {
+                let value = values.get(turn % values.len()).cloned();
+                self.variables
+                    .values
+                    .insert(name.clone(), Vec::from_iter(value));
+                turn /= values.len();
+            }
+            commands.push(words.iter().flat_map(|word| self.expand(word)).collect());
+        }
+        self.variables.values.extend(loops);
+        commands
+    }
+
     /// Returns the values of the beginning of a word, and its length.
     fn next_part(&self, text: &str) -> (Vec<String>, usize) {
         let literal = |length: usize| (vec![text.split_at(length).0.to_owned()], length);

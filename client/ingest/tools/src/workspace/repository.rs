@@ -61,6 +61,26 @@ impl Workspace {
         around.max_by_key(|(root, _)| root.steps.len())
     }
 
+    pub(crate) fn origin_at(&self, path: &FilePath) -> Option<&str> {
+        self.worktree_at(path)?.1.origin.as_deref()
+    }
+
+    /// Returns the `origin` of the repository around a file's name, and its path in there.
+    pub(crate) fn in_repository(&self, name: &str) -> Option<(&str, String)> {
+        let path = name.starts_with(['/', '~']).then(|| self.resolve(name))?;
+        let (root, worktree) = self.worktree_at(&path)?;
+        let steps: Vec<_> = path.steps().skip(root.steps.len()).collect();
+        Some((worktree.origin.as_deref()?, steps.join("/")))
+    }
+
+    /// Returns whether a directory is temporary, and its worktree is not that of the project.
+    pub(crate) fn is_scratch(&self, directory: &FilePath) -> bool {
+        let root = self
+            .worktree_at(directory)
+            .map_or(directory, |(root, _)| root);
+        self.project.is_some() && is_exact(directory) && self.locate(root) == Location::Temporary
+    }
+
     /// Returns whether a path is in a worktree of the project's own repository.
     pub(crate) fn is_in_repository(&self, path: &FilePath) -> bool {
         let Some((root, worktree)) = self.worktree_at(path) else {

@@ -9,6 +9,7 @@
 
 mod approvers;
 mod commands;
+mod exceptions;
 mod form;
 mod guesses;
 mod hostile;

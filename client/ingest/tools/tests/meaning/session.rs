@@ -10,13 +10,13 @@ use proofline_tools::ToolMap;
 use serde_json::{Value, json};
 
 const SESSION: &str = include_str!("session.txt");
-const RULES: &str = concat!(
+pub(super) const RULES: &str = concat!(
     include_str!("../../../../rules/proofline.cedar"),
     "\n",
     include_str!("../../../../rules/coding-agents.cedar")
 );
 /// Monday, the second of March 2026, at noon.
-const NOON: u64 = 1_772_452_800_000_000_000;
+pub(super) const NOON: u64 = 1_772_452_800_000_000_000;
 const SECOND: u64 = 1_000_000_000;
 /// For two new packages, a workflow, and a push to an unknown branch.
 const APPROVALS_MAX: usize = 4;

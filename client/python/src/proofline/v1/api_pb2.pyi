@@ -359,12 +359,14 @@ class AwaitApprovalsRequest(_message.Message):
     def __init__(self, collector_id: _Optional[str] = ..., intent_indexes: _Optional[_Iterable[int]] = ..., wait_ms: _Optional[int] = ...) -> None: ...
 
 class AwaitApprovalsResponse(_message.Message):
-    __slots__ = ("states", "request_indexes")
+    __slots__ = ("states", "request_indexes", "denial_reasons")
     STATES_FIELD_NUMBER: _ClassVar[int]
     REQUEST_INDEXES_FIELD_NUMBER: _ClassVar[int]
+    DENIAL_REASONS_FIELD_NUMBER: _ClassVar[int]
     states: _containers.RepeatedScalarFieldContainer[ApprovalState]
     request_indexes: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, states: _Optional[_Iterable[_Union[ApprovalState, str]]] = ..., request_indexes: _Optional[_Iterable[int]] = ...) -> None: ...
+    denial_reasons: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, states: _Optional[_Iterable[_Union[ApprovalState, str]]] = ..., request_indexes: _Optional[_Iterable[int]] = ..., denial_reasons: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetFactsRequest(_message.Message):
     __slots__ = ("index",)

@@ -123,10 +123,13 @@ impl OutcomeRecorder {
             .provenance
             .as_ref()
             .is_some_and(|it| it.unsourced_local);
-        if was_doubted
-            && record.answer.awaits_confirmation
-            && (report.status == ReportedStatus::Succeeded || report.error_type == STILL_RUNNING)
-        {
+
+        // A call that failed has run too, so the person had agreed.
+        let has_run = matches!(
+            report.status,
+            ReportedStatus::Succeeded | ReportedStatus::Failed
+        ) || report.error_type == STILL_RUNNING;
+        if was_doubted && record.answer.awaits_confirmation && has_run {
             self.sessions.remember_confirmed(&tree.key, call).await?;
         }
 

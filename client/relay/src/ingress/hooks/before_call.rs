@@ -78,6 +78,7 @@ pub(super) fn request_of(
         cwd: call.cwd,
         branch: call.proofline_branch,
         worktrees: call.proofline_worktrees,
+        unsaved: call.proofline_unsaved,
         prompt: None,
         action_key: None,
         workload_token: None,

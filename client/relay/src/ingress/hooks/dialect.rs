@@ -40,6 +40,8 @@ pub(super) struct HookInput {
     /// Newer hook commands add these too.
     #[serde(default)]
     pub(super) proofline_worktrees: Vec<proofline_tools::Worktree>,
+    #[serde(default)]
+    pub(super) proofline_unsaved: proofline_tools::UnsavedWork,
     /// The hook command adds it if a program runs the agent, and would answer its questions.
     #[serde(default)]
     proofline_unattended: bool,

@@ -108,7 +108,18 @@ async fn webhook_notifies_and_its_command_approves() {
     world.json(&typed);
     let listed = world.json(&["approval", "list", "--tenant", TENANT]);
     assert_eq!(listed["approvals"], json!([]), "nothing waits any more");
-    deliveries(&world, 0, |found| found.len() >= 2).await;
+
+    let got = receiver.received("on-call", 3).await;
+    let answer = outside::webhook(&keys, &got[2], "hook");
+    assert_eq!(answer["type"], "approval.answered");
+    let text = answer["data"]["text"].as_str().unwrap();
+    assert!(
+        text.starts_with(&format!("rita approved request {first} "))
+            && text.contains(": books. Reason: known."),
+        "{text}"
+    );
+
+    deliveries(&world, 0, |found| found.len() >= 3).await;
     let sent = world.json(&["outlet", "deliveries", "on-call", "--tenant", TENANT]);
     assert_eq!(
         sent["deliveries"]

@@ -375,8 +375,8 @@ impl Ingest for FakeLedger {
             .pop_front()
             .ok_or_else(|| Status::unimplemented("what is that?"))?;
         Ok(Response::new(v1::AwaitApprovalsResponse {
-            request_indexes: Vec::new(),
             states: vec![state.into()],
+            ..Default::default()
         }))
     }
 

@@ -1,0 +1,80 @@
+//! Writes the exception that a command line describes.
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use proofline_proto::{risk::EXCEPTION_PREFIX, units::DAY_NS};
+use proofline_views::{clock::now_ns, describe};
+
+const HEADING: &str = "Exception";
+/// Leaves room in an id for its prefix and its digest.
+const NAME_CHARACTERS_MAX: usize = 40;
+
+#[derive(Debug, Args)]
+pub(super) struct ExceptionArguments {
+    /// Add an exception for this risk, as `log calls --by-risk` names it. Implies --add
+    #[arg(long, value_name = "RISK", requires_all = ["tenant", "days"], help_heading = HEADING)]
+    pub(super) except: Option<String>,
+    /// Tenant in which it applies
+    #[arg(long, env = "PROOFLINE_TENANT", help_heading = HEADING)]
+    tenant: Option<String>,
+    /// Days after today for which it lasts, in UTC
+    #[arg(long, requires = "except", value_parser = clap::value_parser!(u64).range(0..=366), help_heading = HEADING)]
+    days: Option<u64>,
+    /// Only in this repository: the host and path of its origin [default: anywhere]
+    #[arg(long, value_name = "ORIGIN", requires = "except", help_heading = HEADING)]
+    repository: Option<String>,
+    /// Only for this person, if a token has verified them: SUBJECT, or "ISSUER SUBJECT"
+    #[arg(long, requires = "except", help_heading = HEADING)]
+    person: Option<String>,
+    /// Have the developer confirm the call, instead of letting it pass
+    #[arg(long, requires = "except", help_heading = HEADING)]
+    ask_developer: bool,
+}
+
+impl ExceptionArguments {
+    /// Returns its Cedar text. The same terms give the same id, so repeating the command renews it.
+    pub(super) fn to_cedar(&self) -> Result<Option<String>> {
+        let Some(risk) = &self.except else {
+            return Ok(None);
+        };
+        ensure!(
+            !self
+                .person
+                .as_deref()
+                .is_some_and(proofline_client::has_address),
+            "rules see the pseudonym of an address: give the result of `proofline access keys \
+             tenant --pseudonym-of ADDRESS`"
+        );
+
+        let terms = annotations([
+            ("risk", Some(risk.as_str())),
+            ("repository", self.repository.as_deref()),
+            ("tenant", self.tenant.as_deref()),
+            ("person", self.person.as_deref()),
+        ]);
+        let words = risk.split(|letter: char| !letter.is_ascii_alphanumeric());
+        let mut name = Vec::from_iter(words.filter(|word| !word.is_empty())).join("-");
+        name.truncate(NAME_CHARACTERS_MAX);
+        let id = format!(
+            "{EXCEPTION_PREFIX}{name}-{:.8}",
+            blake3::hash(terms.as_bytes()).to_hex()
+        );
+
+        let days = self.days.context("give --days")?;
+        let end = describe::time(now_ns() + (days + 1) * DAY_NS);
+        let effect = annotations([
+            ("expires", end.split('T').next()),
+            ("approver", self.ask_developer.then_some("initiator")),
+        ]);
+        Ok(Some(format!(
+            "@id({id:?})\n{terms}\n{effect}\npermit(principal, action, resource);\n"
+        )))
+    }
+}
+
+/// Cedar has Rust's escapes.
+fn annotations<const N: usize>(values: [(&str, Option<&str>); N]) -> String {
+    let given = values.into_iter();
+    let given = given.filter_map(|(name, value)| Some(format!("@{name}({:?})", value?)));
+    Vec::from_iter(given).join(" ")
+}
