@@ -7330,8 +7330,9 @@ func (x *Redundancy) GetLossReports() uint32 {
 type EndedLogCopies struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Log           uint32                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
-	Nodes         []string               `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`     // the names of the responding members that keep it
-	Servers       []string               `protobuf:"bytes,3,rep,name=servers,proto3" json:"servers,omitempty"` // the addresses of its other servers
+	Nodes         []string               `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`                       // the names of the responding members that keep it
+	Servers       []string               `protobuf:"bytes,3,rep,name=servers,proto3" json:"servers,omitempty"`                   // the addresses of its other servers
+	SharedBy      []string               `protobuf:"bytes,4,rep,name=shared_by,json=sharedBy,proto3" json:"shared_by,omitempty"` // those of `nodes` that serve it from the shared directory, and have no copy of their own
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7383,6 +7384,13 @@ func (x *EndedLogCopies) GetNodes() []string {
 func (x *EndedLogCopies) GetServers() []string {
 	if x != nil {
 		return x.Servers
+	}
+	return nil
+}
+
+func (x *EndedLogCopies) GetSharedBy() []string {
+	if x != nil {
+		return x.SharedBy
 	}
 	return nil
 }
@@ -7471,6 +7479,7 @@ type NodeStatus struct {
 	RetentionUnixNs      uint64                 `protobuf:"fixed64,27,opt,name=retention_unix_ns,json=retentionUnixNs,proto3" json:"retention_unix_ns,omitempty"`                 // the time up to which it lets payloads expire; 0: none yet
 	UncheckedEntries     uint64                 `protobuf:"varint,28,opt,name=unchecked_entries,json=uncheckedEntries,proto3" json:"unchecked_entries,omitempty"`                 // entries from a snapshot whose signatures it has yet to check; releases up to 0.3.0 report 0
 	Backups              []*BackupRecord        `protobuf:"bytes,29,rep,name=backups,proto3" json:"backups,omitempty"`                                                            // the 16 that reach furthest; releases up to 0.4.0 report none
+	SharedLogs           []uint32               `protobuf:"varint,30,rep,packed,name=shared_logs,json=sharedLogs,proto3" json:"shared_logs,omitempty"`                            // those of `ended_logs` that it serves from the shared directory, and has no copy of
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -7704,6 +7713,13 @@ func (x *NodeStatus) GetUncheckedEntries() uint64 {
 func (x *NodeStatus) GetBackups() []*BackupRecord {
 	if x != nil {
 		return x.Backups
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetSharedLogs() []uint32 {
+	if x != nil {
+		return x.SharedLogs
 	}
 	return nil
 }
@@ -10812,14 +10828,15 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\n" +
 	"ended_logs\x18\x04 \x03(\v2\x1c.proofline.v1.EndedLogCopiesR\tendedLogs\x12-\n" +
 	"\x13last_backup_unix_ns\x18\x05 \x01(\x06R\x10lastBackupUnixNs\x12!\n" +
-	"\floss_reports\x18\x06 \x01(\rR\vlossReports\"R\n" +
+	"\floss_reports\x18\x06 \x01(\rR\vlossReports\"o\n" +
 	"\x0eEndedLogCopies\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\rR\x03log\x12\x14\n" +
 	"\x05nodes\x18\x02 \x03(\tR\x05nodes\x12\x18\n" +
-	"\aservers\x18\x03 \x03(\tR\aservers\"D\n" +
+	"\aservers\x18\x03 \x03(\tR\aservers\x12\x1b\n" +
+	"\tshared_by\x18\x04 \x03(\tR\bsharedBy\"D\n" +
 	"\tLogServer\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\rR\x03log\x12%\n" +
-	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\"\x9a\t\n" +
+	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\"\xbb\t\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
@@ -10853,7 +10870,9 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\bproblems\x18\x1a \x03(\v2\x1b.proofline.v1.HealthProblemR\bproblems\x12*\n" +
 	"\x11retention_unix_ns\x18\x1b \x01(\x06R\x0fretentionUnixNs\x12+\n" +
 	"\x11unchecked_entries\x18\x1c \x01(\x04R\x10uncheckedEntries\x124\n" +
-	"\abackups\x18\x1d \x03(\v2\x1a.proofline.v1.BackupRecordR\abackups\"f\n" +
+	"\abackups\x18\x1d \x03(\v2\x1a.proofline.v1.BackupRecordR\abackups\x12\x1f\n" +
+	"\vshared_logs\x18\x1e \x03(\rR\n" +
+	"sharedLogs\"f\n" +
 	"\fBackupRecord\x12\x1b\n" +
 	"\tbackup_id\x18\x01 \x01(\x06R\bbackupId\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12%\n" +

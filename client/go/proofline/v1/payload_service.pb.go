@@ -746,7 +746,7 @@ type SearchPayloadsResponse struct {
 	EndIndex         uint64                 `protobuf:"varint,4,opt,name=end_index,json=endIndex,proto3" json:"end_index,omitempty"`                           // and the entry after the last
 	ReachedIndex     uint64                 `protobuf:"varint,5,opt,name=reached_index,json=reachedIndex,proto3" json:"reached_index,omitempty"`               // the entries from this one on were searched; continue with it as `before_index`
 	End              SearchEnd              `protobuf:"varint,6,opt,name=end,proto3,enum=proofline.v1.SearchEnd" json:"end,omitempty"`                         // set in the last response
-	EndedLogsSkipped bool                   `protobuf:"varint,7,opt,name=ended_logs_skipped,json=endedLogsSkipped,proto3" json:"ended_logs_skipped,omitempty"` // the period begins before the newest log, and earlier logs are not searched
+	EndedLogsSkipped bool                   `protobuf:"varint,7,opt,name=ended_logs_skipped,json=endedLogsSkipped,proto3" json:"ended_logs_skipped,omitempty"` // the node does not serve an ended log of the period, so it has searched only the payloads that it keeps of it, and cannot count the others. Releases up to 0.5.0 search no ended log
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }

@@ -1287,14 +1287,16 @@ class Redundancy(_message.Message):
     def __init__(self, registrars: _Optional[int] = ..., responders: _Optional[int] = ..., administrators: _Optional[int] = ..., ended_logs: _Optional[_Iterable[_Union[EndedLogCopies, _Mapping]]] = ..., last_backup_unix_ns: _Optional[int] = ..., loss_reports: _Optional[int] = ...) -> None: ...
 
 class EndedLogCopies(_message.Message):
-    __slots__ = ("log", "nodes", "servers")
+    __slots__ = ("log", "nodes", "servers", "shared_by")
     LOG_FIELD_NUMBER: _ClassVar[int]
     NODES_FIELD_NUMBER: _ClassVar[int]
     SERVERS_FIELD_NUMBER: _ClassVar[int]
+    SHARED_BY_FIELD_NUMBER: _ClassVar[int]
     log: int
     nodes: _containers.RepeatedScalarFieldContainer[str]
     servers: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, log: _Optional[int] = ..., nodes: _Optional[_Iterable[str]] = ..., servers: _Optional[_Iterable[str]] = ...) -> None: ...
+    shared_by: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, log: _Optional[int] = ..., nodes: _Optional[_Iterable[str]] = ..., servers: _Optional[_Iterable[str]] = ..., shared_by: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class LogServer(_message.Message):
     __slots__ = ("log", "client_address")
@@ -1305,7 +1307,7 @@ class LogServer(_message.Message):
     def __init__(self, log: _Optional[int] = ..., client_address: _Optional[str] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("node_id", "name", "peer_address", "client_address", "role", "error", "tree_size", "log_root", "state_digest", "applied_log_index", "checkpoint_size", "clock_offset_ms", "version", "commitment_size", "payloads", "answered_size", "commit", "apply_version_known", "unreached", "ending", "ended_logs", "applied_log_index_exact", "diverged", "moved_logs", "last_backup_unix_ns", "problems", "retention_unix_ns", "unchecked_entries", "backups")
+    __slots__ = ("node_id", "name", "peer_address", "client_address", "role", "error", "tree_size", "log_root", "state_digest", "applied_log_index", "checkpoint_size", "clock_offset_ms", "version", "commitment_size", "payloads", "answered_size", "commit", "apply_version_known", "unreached", "ending", "ended_logs", "applied_log_index_exact", "diverged", "moved_logs", "last_backup_unix_ns", "problems", "retention_unix_ns", "unchecked_entries", "backups", "shared_logs")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     PEER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -1335,6 +1337,7 @@ class NodeStatus(_message.Message):
     RETENTION_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     UNCHECKED_ENTRIES_FIELD_NUMBER: _ClassVar[int]
     BACKUPS_FIELD_NUMBER: _ClassVar[int]
+    SHARED_LOGS_FIELD_NUMBER: _ClassVar[int]
     node_id: int
     name: str
     peer_address: str
@@ -1364,7 +1367,8 @@ class NodeStatus(_message.Message):
     retention_unix_ns: int
     unchecked_entries: int
     backups: _containers.RepeatedCompositeFieldContainer[BackupRecord]
-    def __init__(self, node_id: _Optional[int] = ..., name: _Optional[str] = ..., peer_address: _Optional[str] = ..., client_address: _Optional[str] = ..., role: _Optional[_Union[NodeRole, str]] = ..., error: _Optional[str] = ..., tree_size: _Optional[int] = ..., log_root: _Optional[bytes] = ..., state_digest: _Optional[bytes] = ..., applied_log_index: _Optional[int] = ..., checkpoint_size: _Optional[int] = ..., clock_offset_ms: _Optional[int] = ..., version: _Optional[str] = ..., commitment_size: _Optional[int] = ..., payloads: _Optional[_Union[PayloadProgress, _Mapping]] = ..., answered_size: _Optional[int] = ..., commit: _Optional[str] = ..., apply_version_known: _Optional[int] = ..., unreached: _Optional[_Iterable[_Union[Unreached, _Mapping]]] = ..., ending: _Optional[_Iterable[_Union[EndingCertificate, _Mapping]]] = ..., ended_logs: _Optional[_Iterable[int]] = ..., applied_log_index_exact: bool = ..., diverged: _Optional[_Iterable[_Union[Divergence, _Mapping]]] = ..., moved_logs: _Optional[_Iterable[int]] = ..., last_backup_unix_ns: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[HealthProblem, _Mapping]]] = ..., retention_unix_ns: _Optional[int] = ..., unchecked_entries: _Optional[int] = ..., backups: _Optional[_Iterable[_Union[BackupRecord, _Mapping]]] = ...) -> None: ...
+    shared_logs: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, node_id: _Optional[int] = ..., name: _Optional[str] = ..., peer_address: _Optional[str] = ..., client_address: _Optional[str] = ..., role: _Optional[_Union[NodeRole, str]] = ..., error: _Optional[str] = ..., tree_size: _Optional[int] = ..., log_root: _Optional[bytes] = ..., state_digest: _Optional[bytes] = ..., applied_log_index: _Optional[int] = ..., checkpoint_size: _Optional[int] = ..., clock_offset_ms: _Optional[int] = ..., version: _Optional[str] = ..., commitment_size: _Optional[int] = ..., payloads: _Optional[_Union[PayloadProgress, _Mapping]] = ..., answered_size: _Optional[int] = ..., commit: _Optional[str] = ..., apply_version_known: _Optional[int] = ..., unreached: _Optional[_Iterable[_Union[Unreached, _Mapping]]] = ..., ending: _Optional[_Iterable[_Union[EndingCertificate, _Mapping]]] = ..., ended_logs: _Optional[_Iterable[int]] = ..., applied_log_index_exact: bool = ..., diverged: _Optional[_Iterable[_Union[Divergence, _Mapping]]] = ..., moved_logs: _Optional[_Iterable[int]] = ..., last_backup_unix_ns: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[HealthProblem, _Mapping]]] = ..., retention_unix_ns: _Optional[int] = ..., unchecked_entries: _Optional[int] = ..., backups: _Optional[_Iterable[_Union[BackupRecord, _Mapping]]] = ..., shared_logs: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class BackupRecord(_message.Message):
     __slots__ = ("backup_id", "size", "address_digest")
