@@ -115,6 +115,7 @@ fn take_shortest_varint(bytes: &mut &[u8]) -> Option<u64> {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use prost::Message as _;
 

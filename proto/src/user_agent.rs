@@ -24,6 +24,7 @@ pub fn parse(user_agent: &str) -> Option<(&str, u32)> {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

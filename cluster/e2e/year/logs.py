@@ -1,7 +1,7 @@
 """Measures what grows with the number of ended logs, when the nodes share them.
 
 Each log has the same number of events, in the same sessions. Times are processor time. A log
-inherits the last 20,000 entries, so shorter ones grow until they have that many.
+of at most 20,000 entries is inherited whole, so give each more.
 """
 
 import json
