@@ -69,15 +69,7 @@ async fn repeated_approval_becomes_an_exception() {
     assert_eq!(kit.of_tenant(&["log", "calls", "--rule", id])["total"], "1");
 
     let pack = kit.write("pack.zip", "");
-    let export = [
-        "evidence",
-        "export",
-        "--control",
-        "EU-AI-ACT-14",
-        "--from",
-        "0",
-        "--force",
-    ];
+    let export = ["audit", "--from", "0", "--force"];
     kit.of_tenant(&[&export[..], &["--out", &pack]].concat());
     let verified = kit.text(&["evidence", "verify", &pack]);
     assert!(
