@@ -22,6 +22,7 @@ pub(crate) mod registry;
 mod reviews;
 pub(crate) mod sealing;
 mod spec;
+pub(crate) mod subscribers;
 pub(crate) mod token_keys;
 pub(crate) mod tools;
 mod webauthn;

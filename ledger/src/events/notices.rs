@@ -1,30 +1,25 @@
 //! Notices: webhook messages about decisions that need human attention.
 //!
-//! They report new approval requests, their answers, and findings at or above an outlet's severity. Events
+//! They report new approval requests, and findings at or above an outlet's severity. Events
 //! recorded long after they happened send no notice, and each rule is reported once per session.
 
 use std::cmp::Reverse;
-use std::sync::Arc;
 
 use proofline_proto::{feature::Feature, v1};
 use v1::{FindingKind, SignalKind, TargetKind};
 
 use crate::commands::approvals;
 use crate::commands::outbox::{self, SignalSubject};
-use crate::commands::outlet_rows;
+use crate::commands::subscribers::{listeners, put};
 use crate::limits::{OBSERVED_GAP_MAX_NS, REASON_BYTES_MAX};
 use crate::model::event::{age_ns, is_self_test};
 use crate::model::listener::NoticeSubscriber;
 use crate::rules::Consequence;
 use crate::state::Ledger;
 use crate::storage::key;
-use crate::storage::row::{ApprovalRow, OutboxRow};
 use crate::storage::sets::{self, AccessScope, Set};
-use crate::storage::store::{StoreFault, Table};
+use crate::storage::store::StoreFault;
 use crate::storage::writes::WriteSet;
-
-/// The first message about a command is the announcement that a passkey signed it.
-const ANSWER_ORDINAL: u32 = 1;
 
 /// Enqueues the notices for the decision in the next entry.
 pub(crate) fn enqueue(
@@ -77,40 +72,6 @@ pub(crate) fn enqueue(
     Ok(())
 }
 
-/// Enqueues the answer in the next entry for the outlets that hear of approval requests. Its signal
-/// has the kind of the request's, because outlets of earlier releases know no other.
-pub(crate) fn enqueue_answer(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
-    request: &ApprovalRow,
-) -> Result<(), StoreFault> {
-    if !Feature::AnswerNotices.is_in(ledger.log.version) {
-        return Ok(());
-    }
-
-    let requester = request.requester.clone().unwrap_or_default();
-    let signal = v1::Signal {
-        kind: SignalKind::ApprovalWaits.into(),
-        principal_issuer: requester.issuer,
-        principal_subject: requester.subject,
-        session_id: request.session_id.clone(),
-        agent_id: request.agent_id.clone(),
-        ..Default::default()
-    };
-    for listener in listeners(ledger, writes)?.iter() {
-        if listener.approvals && listener.hears_of(&request.tenant_id) {
-            put(
-                ledger,
-                writes,
-                &listener.outlet_id,
-                ANSWER_ORDINAL,
-                signal.clone(),
-            )?;
-        }
-    }
-    Ok(())
-}
-
 /// Enqueues a built-in finding of the next entry for every webhook of its tenant, whatever the
 /// webhook subscribes to.
 pub(crate) fn enqueue_for_all(
@@ -138,45 +99,6 @@ pub(crate) fn enqueue_for_all(
         ..signal
     };
     outbox::put_for_all_webhooks(ledger, writes, &event.tenant_id, &signal)
-}
-
-fn put(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
-    outlet_id: &str,
-    ordinal: u32,
-    signal: v1::Signal,
-) -> Result<(), StoreFault> {
-    let waiting = OutboxRow {
-        committed_unix_ns: ledger.log.now().0,
-        signal: Some(signal),
-        ..OutboxRow::default()
-    };
-
-    let Some(mut row) = outlet_rows::find(writes, outlet_id)? else {
-        return Ok(());
-    };
-
-    outbox::put(writes, &mut row, ledger.log.next(), ordinal, &waiting);
-    writes.put(Table::Outlets, key::text(outlet_id), &row);
-    ledger.outlet_generation += 1;
-    Ok(())
-}
-
-fn listeners(
-    ledger: &mut Ledger,
-    writes: &WriteSet<'_>,
-) -> Result<Arc<[NoticeSubscriber]>, StoreFault> {
-    if let Some(known) = &ledger.listeners {
-        return Ok(Arc::clone(known));
-    }
-
-    let found: Arc<[NoticeSubscriber]> = outlet_rows::all(writes)?
-        .values()
-        .filter_map(|row| NoticeSubscriber::of(row.outlet.as_ref()?))
-        .collect();
-    ledger.listeners = Some(Arc::clone(&found));
-    Ok(found)
 }
 
 /// Returns the subscribed findings that are new in the session, most severe first, and marks them

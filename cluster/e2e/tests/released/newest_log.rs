@@ -229,13 +229,27 @@ fn assert_queries_work(mixed: &Mixed) {
         run_released(mixed, query);
     }
 
-    let [old, new] = [RELEASE.program("proofline"), today("proofline")].map(|program| {
-        let listed = mixed.done(&program, "log calls");
-        let calls = listed["calls"].as_array().unwrap().iter();
-        Vec::from_iter(calls.map(|call| ["index", "verdict"].map(|field| call[field].clone())))
-    });
+    let [old, new] = [RELEASE.program("proofline"), today("proofline")]
+        .map(|program| mixed.done(&program, "log calls")["calls"].clone());
+    let verdicts = |reports: Vec<&Value>| {
+        let mut rows = Vec::from_iter(
+            reports
+                .iter()
+                .map(|it| format!("{} {}", it["index"], it["verdict"])),
+        );
+        rows.sort();
+        rows
+    };
+
+    // The release gives the retry after an approval a row of its own.
+    let old = verdicts(old.as_array().unwrap().iter().collect());
+    let reports = new
+        .as_array()
+        .unwrap()
+        .iter()
+        .flat_map(|row| row["reports"].as_array().unwrap());
     assert!(old.len() >= 13, "{old:?}");
-    assert_eq!(old, new);
+    assert_eq!(old, verdicts(reports.collect()));
 }
 
 fn assert_backup_works(mixed: &Mixed) {

@@ -7,8 +7,8 @@ use super::{is_for_person, is_lapsed, list, superseded_key};
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::passkeys;
 use crate::commands::spec::commands;
+use crate::commands::subscribers;
 use crate::entry::damaged;
-use crate::events::notices;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::{APPROVAL_COVERS_NS, COMMAND_LIFE_MAX_NS, REASON_BYTES_MAX};
 use crate::model::apply_error::ApplyError;
@@ -98,7 +98,7 @@ fn resolve(
     list(writes, &key, previous, &row);
     writes.put(Table::Approvals, key, &row);
     ledger.approval_generation += 1;
-    notices::enqueue_answer(ledger, writes, &row)?;
+    subscribers::enqueue_answer(ledger, writes, &row)?;
     Ok(())
 }
 

@@ -188,7 +188,11 @@ async fn play_and_compare(calls: &[Call]) {
     let mut listed = pack.table("calls", "session|verdict|records");
     listed.retain(|row| row.starts_with('s'));
     let expected = calls.iter().enumerate().flat_map(|(number, call)| {
-        let verdict = if call.is_denied() { "deny" } else { "allow" };
+        let verdict = if call.is_denied() {
+            "denied"
+        } else {
+            "allowed"
+        };
         [0, 1].map(|round| format!("s{number}-{round}|{verdict}|{}", call.totals().0))
     });
     let listed: Vec<_> = listed.into_iter().step_by(2).collect();
