@@ -89,7 +89,7 @@ class Logs(Site):
         self.run("load", f"event append {file}")
 
     def back_up(self):
-        self.run("alice", "cluster backup backups")
+        self.run("alice", "cluster backup backups --reread 0")
 
     def restore(self):
         line = "recover rehearse --backup backups --last-log --shared-logs shared"
