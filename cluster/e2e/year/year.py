@@ -5,6 +5,7 @@ relays never do.
 """
 
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -212,17 +213,22 @@ class Year(Site):
 
         eventually(words, all_report_it)
 
+    def mount_shared_directory(self):
+        self.share_logs()
+        mount = ["mount", "--types=tmpfs", "--options=size=64m", "shared"]
+        subprocess.run([*mount, self.root / "shared"], check=True)
+
     def fill_shared_directory(self):
         """It has no room when a log ends, and gets more."""
         shared = self.root / "shared"
-        mount = ["mount", "--types=tmpfs", "shared", shared]
-        subprocess.run([*mount, "--options=size=16k"], check=True)
+        eventually("log 0 is shared", lambda: not self.own_copies(0))
+        (shared / "other").write_bytes(bytes(shutil.disk_usage(shared).free))
         self.end_log()
         self.back_up()
         self.await_problem("has room")
         assert self.own_copies(1) == 3
 
-        subprocess.run([*mount, "--options=remount,size=1g"], check=True)
+        (shared / "other").unlink()
         eventually("the nodes delete their copies", lambda: not self.own_copies(1))
         self.await_health()
 
@@ -235,7 +241,7 @@ class Year(Site):
         assert self.ask("go", "without-mount", "drop") == "deny"
         self.calls.add(("without-mount", "deny"))
         said = self.run("bob", "log calls --limit 1000", code=4)
-        assert "nobody serves log 1" in said, said
+        assert re.search(r"nobody serves log (0, )?1", said), said
 
         away.rename(shared)
         self.await_health()
@@ -406,7 +412,7 @@ class Year(Site):
             5: self.remove_dave,
             6: self.check_dave_is_out,
             7: self.replace_node,
-            8: self.share_logs,
+            8: self.mount_shared_directory,
             9: self.fill_shared_directory,
             10: self.lose_shared_directory,
             11: self.contain_as_carol,

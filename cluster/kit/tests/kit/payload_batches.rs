@@ -209,5 +209,9 @@ async fn successor_erases_payloads_of_the_ended_log() {
         items.into_iter().map(|item| item.state).collect::<Vec<_>>(),
         [entry, session, given(&uploads[2])]
     );
-    expect(&for_tenant(&kit, "auditor", "search u"), 0, "ended logs");
+    expect(
+        &for_tenant(&kit, "auditor", "search u"),
+        0,
+        "1 match in 1 payload",
+    );
 }

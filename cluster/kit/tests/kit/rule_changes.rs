@@ -50,7 +50,7 @@ fn adding_keeps_the_rest_and_replaces_by_name() {
     };
     assert_eq!(
         add(),
-        json!({ "rules": only("added", "mine"), "tool_maps": only("added", "bank"), "weakened": [] })
+        json!({ "rules": only("added", "mine"), "tool_maps": only("added", "bank"), "weakened": [], "exceptions_added": [], "exceptions_dropped": [] })
     );
 
     kit.end_log();
@@ -58,7 +58,7 @@ fn adding_keeps_the_rest_and_replaces_by_name() {
     kit.write("bank.toml", "[tool.pay]\ntier = \"read\"\n");
     assert_eq!(
         add(),
-        json!({ "rules": only("changed", "mine"), "tool_maps": only("changed", "bank"), "weakened": ["mine"] })
+        json!({ "rules": only("changed", "mine"), "tool_maps": only("changed", "bank"), "weakened": ["mine"], "exceptions_added": [], "exceptions_dropped": [] })
     );
 
     for name in ["no-drop", "payroll", "refunds", "mine", "shop", "bank"] {
