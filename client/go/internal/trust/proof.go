@@ -172,18 +172,23 @@ func (c *Checkpoint) Prove(proven *pb.ProvenEntry) (*pb.EntryCore, []byte, error
 		return nil, nil, fmt.Errorf("%w: entry %d is not under its checkpoint", ErrWrong, proven.Index)
 	}
 
-	entry, core := new(pb.Entry), new(pb.EntryCore)
+	entry, core, event := new(pb.Entry), new(pb.EntryCore), new(pb.Event)
 	if !decodeKnown(proven.Entry, entry) || !decodeKnown(entry.Core, core) ||
-		!decodeKnown(core.GetEvent().GetEvent(), new(pb.Event)) {
+		!decodeKnown(core.GetEvent().GetEvent(), event) {
 		return nil, nil, fmt.Errorf("%w: entry %d is not canonical", ErrUndecided, proven.Index)
-	}
-	if core.Body == nil {
-		return nil, nil, fmt.Errorf("%w: entry %d was written by a later release: upgrade this package",
-			ErrUndecided, proven.Index)
 	}
 	rootFits := core.Session == nil && len(entry.SessionRoot) == 0 ||
 		core.Session != nil && len(entry.SessionRoot) == tlog.HashSize
-	if core.Index != proven.Index || !rootFits {
+	fits := core.Index == proven.Index && rootFits
+	hasLaterFields := proto.Size(entry) != len(proven.Entry) || proto.Size(core) != len(entry.Core) ||
+		proto.Size(event) != len(core.GetEvent().GetEvent())
+
+	// A field that this package does not know may explain what does not fit.
+	if core.Body == nil || hasLaterFields && !fits {
+		return nil, nil, fmt.Errorf("%w: entry %d was written by a later release: upgrade this package",
+			ErrUndecided, proven.Index)
+	}
+	if !fits {
 		return nil, nil, fmt.Errorf("%w: entry %d has a wrong index or session root", ErrWrong, proven.Index)
 	}
 	return core, fmt.Appendf(file, "\n%s", c.Note), nil

@@ -67,9 +67,6 @@ func TestProofVectors(t *testing.T) {
 		}
 
 		want := map[int]error{3: ErrWrong, 4: ErrUndecided}[v.ExitCode]
-		if v.File == "unknown-field.tlog-proof" {
-			want = ErrWrong // A collector checks the fields that it knows, and that entry names another index.
-		}
 		written, err := check(vector(v.File), must(ParsePolicy(vector(v.Policy), ledger)))
 		if !errors.Is(err, want) || err == nil && written != vector(v.File) {
 			t.Errorf("%s: got %v, want %v and the same file", v.File, err, want)

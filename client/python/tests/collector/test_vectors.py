@@ -80,7 +80,5 @@ def test_tampered_proof_is_wrong(vector):
 
 @vectors(exit_code=4)
 def test_undecidable_proof_is_undecided(vector):
-    # A collector checks the fields that it knows, and that entry names another index.
-    is_misplaced = vector["file"] == "unknown-field.tlog-proof"
-    with pytest.raises(ProofWrong if is_misplaced else ProofUndecided):
+    with pytest.raises(ProofUndecided):
         check(vector)

@@ -70,6 +70,7 @@ fn without_warnings_of_release(version: Version, file: &str, mut said: Said) -> 
             version <= Version::V0_4 && file.ends_with(".zip"),
         ),
         ("release 0.3.0", is_old_pack),
+        ("release 0.5.0", file.ends_with(".audit.zip")),
     ] {
         if is_due {
             let warnings = output["files"][0]["warnings"].as_array_mut().unwrap();

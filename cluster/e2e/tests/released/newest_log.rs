@@ -304,7 +304,8 @@ fn assert_verifier_works(mixed: &Mixed) {
 /// Restores the release's backup, which has an approval that no call has used.
 async fn assert_release_sees_approvals_end_at_a_loss(mixed: &mut Mixed) {
     let count_holding = |mixed: &Mixed| {
-        let listed = run_released(mixed, "approval list --all");
+        let listed = run_released(mixed, "approval list --answered --all");
+        assert_ne!(listed["approvals"], json!([]));
         let now = proofline_proto::clock::now_unix_ns();
         let expiries = listed["approvals"].as_array().unwrap().iter();
         expiries

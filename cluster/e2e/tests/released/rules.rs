@@ -8,6 +8,7 @@ use std::{
 };
 
 use proofline_kit::in_checkout;
+use proofline_proto::risk::TAG_PREFIX;
 use serde_json::{Value, json};
 
 use crate::{Said, Version, assert_says_as_much, assert_says_as_much_except, say, succeed, today};
@@ -44,14 +45,17 @@ fn assert_same_answer(
 }
 
 /// Cuts each `command:` resource to its program. That releases put the operands into the log was a
-/// wrong result.
+/// wrong result. Also leaves out the tags that name risks for exceptions, which are an addition.
 fn without_operands(said: Said) -> Said {
     fn cut(value: &mut Value) {
         match value {
             Value::String(uri) if uri.starts_with("command:") => {
                 uri.truncate(uri.find(' ').unwrap_or(uri.len()))
             }
-            Value::Array(items) => items.iter_mut().for_each(cut),
+            Value::Array(items) => {
+                items.retain(|it| !it.as_str().is_some_and(|tag| tag.starts_with(TAG_PREFIX)));
+                items.iter_mut().for_each(cut);
+            }
             Value::Object(members) => members.values_mut().for_each(cut),
             _ => (),
         }

@@ -328,8 +328,13 @@ async fn released_cluster_opens_and_continues(version: Version) {
     }
 
     for program in [&old, &today("proofline")] {
-        let asked = questions.iter().zip(&before);
+        // Today's program looks for waiting erasures with these, and the log records that read.
+        let mut asked: Vec<_> = questions.iter().zip(&before).collect();
+        asked.sort_by_key(|(it, _)| {
+            it.starts_with("hold list") || it.starts_with("payload erasure")
+        });
         let lacking: Vec<_> = asked
+            .into_iter()
             .flat_map(|(question, said)| {
                 difference(version, question, said, &stored.ask(program, question))
             })

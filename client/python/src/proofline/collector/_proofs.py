@@ -29,14 +29,23 @@ def check_proof(proven: ProvenEntry, note: bytes, policy: Policy, ledger: str) -
 
     entry = _decode_known(Entry, proven.entry)
     core = _decode_known(EntryCore, entry.core)
-    _decode_known(Event, core.event.event)
-    if core.WhichOneof("body") is None:
+    event = _decode_known(Event, core.event.event)
+
+    root_bytes = HASH_BYTES if core.HasField("session") else 0
+    fits = core.index == proven.index and len(entry.session_root) == root_bytes
+    known = (entry.ByteSize(), core.ByteSize(), event.ByteSize())
+    has_later_fields = known != (
+        len(proven.entry),
+        len(entry.core),
+        len(core.event.event),
+    )
+
+    # A field that this package does not know may explain what does not fit.
+    if core.WhichOneof("body") is None or (has_later_fields and not fits):
         raise ProofUndecided(
             f"entry {proven.index} was written by a later release: upgrade this package"
         )
-
-    root_bytes = HASH_BYTES if core.HasField("session") else 0
-    if core.index != proven.index or len(entry.session_root) != root_bytes:
+    if not fits:
         raise ProofWrong(f"entry {proven.index} has a wrong index or session root")
 
     lines = [
