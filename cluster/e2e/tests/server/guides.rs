@@ -197,6 +197,8 @@ macro_rules! guides {
             let pages = fs::read_dir(in_checkout("docs/guides")).unwrap().map(|page| page.unwrap().file_name().into_string().unwrap());
             // A generated page only forwards a link that a release prints.
             let pages = pages.filter(|page| !read(&format!("docs/guides/{page}")).starts_with("<!-- Generated"));
+            // It has no commands. `client/python/tests/frameworks/` runs its code.
+            let pages = pages.filter(|page| page != "guard-a-framework.md");
             assert_eq!(pages.collect::<BTreeSet<_>>(), [$(stringify!($name).replace('_', "-") + ".md"),*].into());
         }
     };

@@ -185,14 +185,17 @@ async fn payloads_are_searched_whatever_their_names() {
     ];
     let uploads = append_drafts(&world, &mut gateway, drafts, &[0]).await;
     assert_eq!(upload(&world, 0, &uploads).await, [None; 4]);
-    let [prompt, arguments, result] = [0, 1, 2].map(|at| uploads[at].index);
+    let [prompt, arguments, result, quote] = [0, 1, 2, 3].map(|at| uploads[at].index);
 
-    assert_eq!(found(&search(&world, &["zebra42"])), [arguments, prompt]);
+    assert_eq!(
+        found(&search(&world, &["zebra42"])),
+        [quote, arguments, prompt]
+    );
 
     let all = search(&world, &["zebra42", "--results"]);
-    assert_eq!(found(&all), [result, arguments, prompt]);
+    assert_eq!(found(&all), [quote, result, arguments, prompt]);
     assert_eq!(
-        [0, 1, 2].map(|at| all["matches"][at]["kind"].as_str().unwrap()),
+        [1, 2, 3].map(|at| all["matches"][at]["kind"].as_str().unwrap()),
         ["result", "arguments", "prompt"]
     );
 }

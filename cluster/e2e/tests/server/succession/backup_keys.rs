@@ -71,12 +71,22 @@ pub(super) async fn restore(world: &mut World, source: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn payloads_that_a_restore_left_out_stay_until_they_are_erased() {
+    restore_last_log_and_erase("", 6).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_of_the_last_log_has_the_payloads_of_the_others() {
+    restore_last_log_and_erase(" --payload-keys keys", 0).await;
+}
+
+/// `missing` is how many of the ended log's six payloads the restored node lacks.
+async fn restore_last_log_and_erase(options: &str, missing: u64) {
     let mut world = World::start(1, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;
     store_three(&world, &mut gateway, "ann").await;
     store_three(&world, &mut gateway, "ben").await;
 
-    // The last log would inherit recent entries, and their payloads would be restored.
+    // The last log would inherit recent entries.
     for _ in 0..RECENT_ENTRIES_INHERITED.div_ceil(1_000) {
         let batch = gateway.sign(vec![event("filler"); 1_000]);
         world.repeat_through("gateway", batch, &[0]).await;
@@ -84,15 +94,12 @@ async fn payloads_that_a_restore_left_out_stay_until_they_are_erased() {
     world.end_log();
     assert_eq!(nightly(&world, ""), [0, 0, 0]);
 
-    restore(
-        &mut world,
-        "backup --last-log --payload-keys keys --archive backup/archive --archive backup",
-    )
-    .await;
-    assert_eq!(nightly(&world, " --destroy-lost-payloads"), [0, 6, 0]);
+    let source = format!("backup --last-log{options} --archive backup/archive --archive backup");
+    restore(&mut world, &source).await;
+    assert_eq!(nightly(&world, " --destroy-lost-payloads"), [0, missing, 0]);
 
     erase(&world, "--session ann");
-    assert_eq!(nightly(&world, ""), [3, 3, 0]);
+    assert_eq!(nightly(&world, ""), [3, missing / 2, 0]);
     assert_restorable(&world, 3);
 }
 
