@@ -184,7 +184,7 @@ features! {
         AnswerNotices,
         /// A rule set can have exceptions.
         Exceptions,
-        /// A session's counters follow each call as a whole, whoever reports first. An outcome with
+        /// A session's counters follow each call as a whole, in any order of reports. An outcome with
         /// greater quantities is recorded, and a later report's block counts for the whole call.
         WholeCallCounters,
         /// The loss of a majority ends all approvals and their scopes.

@@ -3,7 +3,7 @@
 //! | an ended log is | the node |
 //! |---|---|
 //! | only here | copies it, unless another node is doing that |
-//! | here and shared | deletes its own copy, if it is told to, a backup reaches past the log's end, and it has read all of the shared one |
+//! | here and shared | deletes its own copy, if that is configured, a backup reaches past the log's end, and it has read all of the shared one |
 //! | only shared | serves it from there |
 //!
 //! One task probes the directory and attaches logs, and another copies and deletes. Nothing waits for
@@ -46,22 +46,28 @@ impl NodeContext {
     }
 
     /// Adds the ends of the logs that have ended since the last call.
-    async fn read_ends(&self, ends: &mut Vec<v1::Predecessor>) {
+    async fn read_ends(&self, ends: &mut Vec<v1::Predecessor>) -> Result<(), String> {
         let state = self.state.view();
-        let first = u32::try_from(ends.len()).unwrap_or(u32::MAX);
-        if first < state.log() {
-            let read = move || {
-                let end = |log| Some(*listing::genesis(&*state, log + 1).ok()??.predecessor?);
-                Vec::from_iter((first..state.log()).map_while(end))
+
+        for log in u32::try_from(ends.len()).unwrap_or(u32::MAX)..state.log() {
+            let state = state.clone();
+            let genesis = spawn_blocking(move || listing::genesis(&*state, log + 1)).await;
+            let end = match genesis {
+                Ok(Ok(genesis)) => genesis.and_then(|it| it.predecessor).ok_or("missing".into()),
+                Ok(Err(error)) => Err(error.to_string()),
+                Err(error) => Err(error.to_string()),
             };
-            ends.extend(spawn_blocking(read).await.unwrap_or_default());
+            ends.push(*end.map_err(|reason| {
+                format!("the end of log {log} cannot be read in this node's state ({reason}): replace this node")
+            })?);
         }
+        Ok(())
     }
 }
 
 /// What the tasks need on a blocking thread. It keeps no database of the node open.
 #[derive(Clone)]
-struct Sharing {
+struct LogMover {
     shared: SharedDir,
     ended: EndedLogs,
     status: SharingStatus,
@@ -69,7 +75,7 @@ struct Sharing {
     writer: String,
 }
 
-impl Sharing {
+impl LogMover {
     fn new(context: &NodeContext, settings: &SharedLogs) -> Self {
         Self {
             shared: SharedDir(settings.directory.clone()),
@@ -161,7 +167,7 @@ impl Sharing {
         };
 
         step();
-        let is_busy = self.shared.clean(end, &self.writer).unwrap_or(true);
+        let is_busy = self.shared.clean(end, &self.writer)?;
         if shared_copy().is_none() && !is_busy {
             let is_wanted = || shared_copy().is_none();
             self.shared
@@ -185,12 +191,13 @@ impl Sharing {
 
 /// Watches the shared directory, and attaches the logs in it.
 pub(crate) async fn attach_logs(context: NodeContext, settings: SharedLogs) {
-    let sharing = Sharing::new(&context, &settings);
+    let sharing = LogMover::new(&context, &settings);
     let mut ends = Vec::new();
     let mut checked_at = BTreeMap::<u32, Instant>::new();
 
     loop {
-        context.read_ends(&mut ends).await;
+        // `move_logs` reports a failure.
+        drop(context.read_ends(&mut ends).await);
         let ended = context.state.ended();
         let (own, attached) = (
             ended.own(context.state.view().log()),
@@ -220,9 +227,9 @@ pub(crate) async fn attach_logs(context: NodeContext, settings: SharedLogs) {
     }
 }
 
-/// Copies this node's ended logs to the shared directory, and deletes them if it is told to.
+/// Copies this node's ended logs to the shared directory, and deletes them if that is configured.
 pub(crate) async fn move_logs(context: NodeContext, settings: SharedLogs) {
-    let sharing = Sharing::new(&context, &settings);
+    let sharing = LogMover::new(&context, &settings);
     let mut ends = Vec::new();
     let mut cleaned = Vec::new();
     let mut backoff = BACKOFF;
@@ -233,14 +240,13 @@ pub(crate) async fn move_logs(context: NodeContext, settings: SharedLogs) {
         let rank = members.range(..context.peers.node_id()).count();
         tokio::time::sleep(INTERVAL * (1 + u32::try_from(rank).unwrap_or(0))).await;
 
-        context.read_ends(&mut ends).await;
+        let mut failure = context.read_ends(&mut ends).await.err();
         let records = context.backup_records.all();
         let backed_up = records.iter().map(|it| it.size).max().unwrap_or(0);
         // A payload of an early release may still need its entry to be copied.
         let deletes = settings.deletes_own_copies && context.payloads.vault().is_backfilled();
         let attached = context.state.ended().shared().served();
 
-        let mut failure = None;
         for (log, end) in (0..).zip(&ends) {
             let may_delete = deletes && backed_up > logs::first(log + 1);
             let is_done = attached.contains(&log) && cleaned.contains(&log) && !may_delete;

@@ -45,10 +45,10 @@ pub(super) fn warn(
     !older.is_empty()
 }
 
-/// Asks in a terminal. A script has nobody to ask, and goes on.
+/// Asks in a terminal. A script continues without a question.
 pub(super) fn confirm() -> Result<()> {
     ensure!(
-        !prompt::is_interactive() || prompt::confirm("Continue all the same?", "give --yes")?,
+        !prompt::is_interactive() || prompt::confirm("Continue anyway?", "give --yes")?,
         "nothing was signed. Upgrade those clients first"
     );
     Ok(())

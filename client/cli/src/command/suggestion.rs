@@ -122,27 +122,7 @@ async fn suggestion(key: &EntryKey, connection: &Connection) -> Option<String> {
     nearest(&key.value, known).map(|id| format!("did you mean \"{}\"?", escape(&id)))
 }
 
-/// Returns the sessions `THREAD/NAME` that are not below the session `THREAD`. The packages of release
-/// 0.5.0 gave such a session to each named agent of a conversation. A failed lookup finds none.
-pub(super) async fn separate_sessions_of(
-    thread: &SessionName,
-    connection: &Connection,
-) -> Vec<String> {
-    let lookup = connection.client.sessions(&thread.tenant_id, usize::MAX);
-    let Ok(Ok((sessions, _))) = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await else {
-        return Vec::new();
-    };
-
-    let roots = sessions
-        .into_iter()
-        .filter(|it| it.parent_session_id.is_empty());
-    roots
-        .map(|it| it.session_id)
-        .filter(|id| is_of_thread(id, &thread.session_id))
-        .collect()
-}
-
-fn is_of_thread(session: &str, thread: &str) -> bool {
+pub(super) fn is_of_thread(session: &str, thread: &str) -> bool {
     session
         .strip_prefix(thread)
         .is_some_and(|rest| rest.starts_with('/'))

@@ -35,7 +35,7 @@ pub(crate) struct AttachedLogs {
 
 #[derive(Debug, Default)]
 struct Known {
-    logs: BTreeMap<u32, Attached>,
+    logs: BTreeMap<u32, AttachedLog>,
     /// Copies in which a read has found damage, each with the reason.
     damaged: BTreeMap<PathBuf, String>,
     /// When the probe that is running last made progress.
@@ -43,7 +43,7 @@ struct Known {
 }
 
 #[derive(Debug)]
-struct Attached {
+struct AttachedLog {
     copy: PathBuf,
     end: v1::Predecessor,
     /// With the time of its last use.
@@ -152,7 +152,7 @@ impl AttachedLogs {
             Some(copy) if Some(&copy) == current.as_ref() => None,
             Some(copy) => {
                 let (end, open) = (end.clone(), None);
-                self.lock().logs.insert(log, Attached { copy, end, open })
+                self.lock().logs.insert(log, AttachedLog { copy, end, open })
             }
             None => self.lock().logs.remove(&log),
         };

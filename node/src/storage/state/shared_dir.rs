@@ -4,7 +4,7 @@
 //! ```text
 //! proofline-shared-logs              tells this directory from an empty mount point
 //! <origin>-<root>/<writer>-<n>/      one copy of a log: the files of its database
-//! <origin>-<root>/<writer>-<n>/done  their names and sizes
+//! <origin>-<root>/<writer>-<n>/done  their names and sizes, and a last line `end`
 //! ```
 //!
 //! A writer copies the files, reads all of them back, and then writes `done`. Nothing is renamed or
@@ -27,6 +27,8 @@ use super::{EndedLog, SnapshotFiles, StoreError, database};
 
 pub(crate) const MARKER: &str = "proofline-shared-logs";
 const DONE: &str = "done";
+/// A `done` without this line was cut, by a crash or by damage, and finishes no copy.
+const LAST_LINE: &str = "end\n";
 const CHUNK_BYTES: u64 = 4 << 20;
 const ENTRIES_AT_ONCE: usize = 1_024;
 /// An unfinished copy that has not changed for this long is taken for abandoned.
@@ -58,12 +60,12 @@ impl SharedDir {
     }
 
     /// Deletes what this writer has left unfinished. Returns whether another one is at work.
-    pub(crate) fn clean(&self, end: &v1::Predecessor, writer: &str) -> io::Result<bool> {
+    pub(crate) fn clean(&self, end: &v1::Predecessor, writer: &str) -> Result<bool, StoreError> {
         let mut is_busy = false;
-        for folder in self.folders(end, false)? {
+        for folder in self.folders(end, false).map_err(failed(&self.0))? {
             let name = folder.file_name().unwrap_or_default().to_string_lossy();
             if name.starts_with(writer) {
-                fs::remove_dir_all(&folder)?;
+                fs::remove_dir_all(&folder).map_err(failed(&folder))?;
             } else {
                 is_busy |= has_changed_lately(&folder);
             }
@@ -96,7 +98,7 @@ impl SharedDir {
             }
             durable::sync_directory(&copy).map_err(failed(&copy))?;
             check_whole(&copy, end, &step)?;
-            Ok(is_wanted().then_some(names))
+            Ok(is_wanted().then_some(names + LAST_LINE))
         };
 
         match fill() {
@@ -137,7 +139,7 @@ impl SharedDir {
         let mut folders = Vec::new();
         for entry in listed {
             let path = entry?.path();
-            if path.is_dir() && path.join(DONE).try_exists()? == is_finished {
+            if path.is_dir() && listed_files(&path)?.is_some() == is_finished {
                 folders.push(path);
             }
         }
@@ -148,8 +150,13 @@ impl SharedDir {
 
 /// Checks that a finished copy has each of its files, at its size.
 pub(crate) fn check_files(copy: &Path) -> Result<(), StoreError> {
-    let names = fs::read_to_string(copy.join(DONE)).map_err(failed(copy))?;
-    for (name, size) in names.lines().filter_map(|line| line.split_once(' ')) {
+    let unreadable = || StoreError::Corrupted {
+        reason: format!("its file `{DONE}` cannot be read"),
+    };
+    let names = listed_files(copy).map_err(failed(copy))?;
+
+    for line in names.ok_or_else(unreadable)?.lines() {
+        let (name, size) = line.split_once(' ').ok_or_else(unreadable)?;
         let path = copy.join(name);
         let found = fs::metadata(&path).map_err(failed(&path))?.len();
         if found.to_string() != size {
@@ -158,6 +165,16 @@ pub(crate) fn check_files(copy: &Path) -> Result<(), StoreError> {
         }
     }
     Ok(())
+}
+
+/// Returns the lines of `done` that name files; `None` if the copy is not finished.
+fn listed_files(copy: &Path) -> io::Result<Option<String>> {
+    let bytes = match fs::read(copy.join(DONE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        read => read?,
+    };
+    let text = String::from_utf8_lossy(&bytes);
+    Ok(text.strip_suffix(LAST_LINE).map(str::to_owned))
 }
 
 /// Reads every row of a copy with its checksum, and checks that its entries give the log's root.

@@ -49,7 +49,7 @@ pub(super) async fn unknown_target_warning(
                 tenant_id: tenant_id.clone(),
                 session_id: id.clone(),
             };
-            let separate = suggestion::separate_sessions_of(&name, connection).await;
+            let separate = separate_sessions_of(&name, connection).await?;
             if !separate.is_empty() {
                 return Ok(Some(TargetNote::Doubt(not_below(&separate))));
             }
@@ -136,6 +136,26 @@ pub(super) async fn unknown_target_warning(
         v1::TargetKind::Tenant | v1::TargetKind::Unspecified => None,
     };
     Ok(doubt.map(|it| TargetNote::Doubt(it.to_owned())))
+}
+
+/// Returns the sessions `THREAD/NAME` that are not below the session `THREAD`. The packages of release
+/// 0.5.0 gave such a session to each named agent of a conversation.
+async fn separate_sessions_of(
+    thread: &SessionName,
+    connection: &Connection,
+) -> Result<Vec<String>> {
+    let lookup = connection.client.sessions(&thread.tenant_id, usize::MAX);
+    let (sessions, _) = tokio::time::timeout(LOOKUP_TIMEOUT, lookup)
+        .await
+        .context("the search for other sessions of its conversation took too long")??;
+
+    let roots = sessions
+        .into_iter()
+        .filter(|it| it.parent_session_id.is_empty());
+    Ok(roots
+        .map(|it| it.session_id)
+        .filter(|id| suggestion::is_of_thread(id, &thread.session_id))
+        .collect())
 }
 
 fn not_below(sessions: &[String]) -> String {

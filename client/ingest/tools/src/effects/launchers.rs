@@ -209,11 +209,12 @@ impl Walker<'_> {
                 return None;
             }
 
-            // In `sessionctl attach drop-legacy-api`, the last word is a name.
+            // In `sessionctl attach drop-legacy-api`, the last word is a name. `delete-all` names nothing.
             let is_name = has_subcommand
                 && !is_launcher
                 && !is_client(command)
                 && operand.text.contains(['-', '_'])
+                && operand.text.rsplit(['-', '_']).next() != Some("all")
                 && !operand.text.contains(':')
                 && !starts_task(previous);
             has_subcommand |= !operand.may_be_value;
