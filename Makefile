@@ -203,6 +203,11 @@ frameworks: build-e2e #+ test the Python package, the relay and the import with 
 coding-agents: setup build #+ connect the real Claude Code, Codex and Gemini CLI, and drive them with a scripted model; needs root
 	PROOFLINE_CACHE=$(CACHE) client/connect/tests/agents/run.sh $(CARGO_TARGET_DIR)/debug
 
+shell-tokens: setup build #+ give those agents' shells tokens for a real kube-apiserver, which asks a second relay; needs root and micromamba
+	test -x $(CACHE)/kubernetes/bin/kubectl || micromamba create --quiet --yes --prefix $(CACHE)/kubernetes --channel conda-forge \
+		etcd kubernetes-client=1.34 kubernetes-server=1.34
+	PROOFLINE_TOOLS=$(CACHE)/kubernetes/bin PROOFLINE_CACHE=$(CACHE) client/connect/tests/agents/run.sh $(CARGO_TARGET_DIR)/debug shell_tokens
+
 outside: build-e2e #+ try Proofline against other people's receivers, Prometheus, the audit logs of Kubernetes and Vault, and as Kubernetes pods; needs root and micromamba (SUITES=receivers)
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh outside
 	cargo build $(PROGRAMS) --bin proofline-node-planted

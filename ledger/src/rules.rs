@@ -146,6 +146,7 @@ impl RuleSet {
     pub fn parse_activated(text: &str) -> Result<Self, Vec<RuleProblem>> {
         let before_bundles = Feature::RuleBundles.version() - 1;
         Self::parse(text)
+            .or_else(|_| Self::parse_under(text, Feature::WorkloadFacts.version() - 1))
             .or_else(|_| Self::parse_under(text, Feature::PersonFacts.version() - 1))
             .or_else(|_| Self::parse_under(text, before_bundles))
     }

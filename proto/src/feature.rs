@@ -189,6 +189,10 @@ features! {
         WholeCallCounters,
         /// The loss of a majority ends all approvals and their scopes.
         LossEndsApprovals,
+        /// A running shell call gets a new access token each time that it asks.
+        ShellTokens,
+        /// Rules can read an agent's verified workload and deployment, and its model.
+        WorkloadFacts,
     }
 }
 

@@ -1,6 +1,7 @@
 //! The commands of `proofline-guard`. `proofline` and `proofline-relay` have some of them too.
 
 pub mod connect;
+pub mod credential;
 pub mod doctor;
 pub mod hook;
 pub mod login;

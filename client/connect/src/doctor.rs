@@ -2,6 +2,7 @@
 //! agent itself is not run.
 
 mod activity;
+mod credentials;
 mod editor;
 mod faults;
 mod hooks;
@@ -95,6 +96,9 @@ pub async fn diagnose(locations: &Locations) -> Vec<Check> {
     let Some(status) = status else { return checks };
 
     checks.extend(activity::check(locations, &status));
+    if !status.shell_audiences.is_empty() {
+        checks.push(credentials::check(&status.shell_audiences));
+    }
     if let Err(error) = hook.report_device().await {
         let detail = format!("The coding agents of this machine are not reported: {error:#}");
         checks.push(Check::warning("Device", detail));

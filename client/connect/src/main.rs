@@ -10,6 +10,7 @@ use clap::{Parser, Subcommand};
 use proofline_connect::command::{
     Outcome,
     connect::{self, ConnectArguments, NoLocalRelay},
+    credential::{self, CredentialArguments},
     doctor::{self, DoctorArguments},
     hook::{HookArguments, hook},
     login::{self, LoginArguments},
@@ -53,6 +54,13 @@ enum Command {
     #[command(after_help = "Example:\n  \
         proofline-guard settings claude-code --relay https://relay.acme.example --program /usr/local/bin/proofline-guard")]
     Settings(SettingsArguments),
+    /// Print an access token for the running shell call of a coding agent. As kubectl's exec plugin, it
+    /// prints an ExecCredential
+    #[command(
+        after_help = "Exit code 1: the process belongs to no running, allowed call, or the relay gives no token.\n\n\
+        Example:\n  vault write auth/jwt/login role=read jwt=\"$(proofline-guard credential vault)\""
+    )]
+    Credential(CredentialArguments),
     /// Answer a hook of a coding agent, as JSON on standard input
     #[command(after_help = "Exit codes:\n  \
         0  answered\n  \
@@ -79,6 +87,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Connect(arguments) => conclude(&connect::run(arguments, NoLocalRelay).await?),
         Command::Doctor(arguments) => conclude(&doctor::run(arguments).await?),
         Command::Settings(arguments) => print(&settings::run(&arguments)?),
+        Command::Credential(arguments) => print(&credential::run(&arguments).await?),
         Command::Hook(arguments) => Ok(hook(&arguments).await),
     }
 }

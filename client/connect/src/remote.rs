@@ -11,12 +11,17 @@ use clap::Args;
 use proofline_http::{Destination, Roots};
 use proofline_oidc::EXPIRED;
 use proofline_proto::text_file::read_text;
-use reqwest::{Method, RequestBuilder, StatusCode, header};
+use reqwest::{
+    Method, RequestBuilder, StatusCode,
+    header::{self, HeaderMap},
+};
 use serde_json::Value;
 
 use crate::{agent::Agent, hook::StatusError, login::LoginFile, status::HookStatus, token::Token};
 
 pub(crate) const ADDRESS: &str = "http://127.0.0.1:7460";
+/// In the request of a hook it asks for a ticket, and in the response it has the ticket.
+pub const TICKET_HEADER: &str = "proofline-ticket";
 const STATUS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How to reach the relay.
@@ -145,11 +150,24 @@ impl RelayClient {
         body: impl Into<Bytes>,
         timeout: Duration,
     ) -> Result<(StatusCode, Bytes)> {
-        let body = body.into();
+        let calling = self.call_with(method, path, HeaderMap::new(), body.into(), timeout);
+        calling.await.map(|(status, _, body)| (status, body))
+    }
+
+    /// Like [`Self::call`], with further headers in both directions.
+    pub(crate) async fn call_with(
+        &self,
+        method: Method,
+        path: &str,
+        headers: HeaderMap,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<(StatusCode, HeaderMap, Bytes)> {
         let request = || {
             self.http
                 .request(method.clone(), format!("{}{path}", self.base))
                 .timeout(timeout)
+                .headers(headers.clone())
                 .header(header::CONTENT_TYPE, "application/json")
                 .body(body.clone())
         };
@@ -160,19 +178,19 @@ impl RelayClient {
             TokenSource::File(file) => read_token(file)?.into(),
             TokenSource::Login(login) => login.token().await?,
         };
-        let (status, answer) = self.send(request().bearer_auth(token.secret())).await?;
+        let answer = self.send(request().bearer_auth(token.secret())).await?;
 
         // The relay has done nothing for a caller that it refuses, so the retry is safe.
         if let TokenSource::Login(login) = &self.token
-            && says_token_expired(&answer)
+            && says_token_expired(&answer.2)
         {
             let token = login.replace(&token).await?;
             return self.send(request().bearer_auth(token.secret())).await;
         }
-        Ok((status, answer))
+        Ok(answer)
     }
 
-    async fn send(&self, request: RequestBuilder) -> Result<(StatusCode, Bytes)> {
+    async fn send(&self, request: RequestBuilder) -> Result<(StatusCode, HeaderMap, Bytes)> {
         let answer = request.send().await.with_context(|| {
             format!(
                 "the relay at {} does not answer{}",
@@ -180,7 +198,11 @@ impl RelayClient {
                 self.remedy()
             )
         })?;
-        Ok((answer.status(), answer.bytes().await?))
+        Ok((
+            answer.status(),
+            answer.headers().clone(),
+            answer.bytes().await?,
+        ))
     }
 
     /// Only the relay of a development cluster is the user's own to start.

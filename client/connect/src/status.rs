@@ -13,6 +13,9 @@ pub struct HookStatus {
     /// Whether the tenant's configuration lists the agent's tool map. Hooks use it anyway;
     /// telemetry does not.
     pub has_tool_map: bool,
+    /// The audiences for which the agent's shell gets access tokens.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shell_audiences: Vec<String>,
     /// `None` if no node says.
     pub has_rules: Option<bool>,
     /// Says which rules only observe, if some do.

@@ -23,13 +23,13 @@ mod proofs;
 mod provenance;
 mod repeats;
 mod reported;
+mod shell_tokens;
 mod stored_outcomes;
 mod verdicts;
 
 use std::{sync::Arc, time::Duration};
 
 use proofline_client::Proposer;
-use proofline_proto::v1;
 use tokio::time::Instant;
 
 use self::{
@@ -45,6 +45,7 @@ pub(crate) use self::{
     hook_reports::HookReport,
     outcome::OutcomeRecorder,
     proofs::ProofSubject,
+    shell_tokens::ShellTokens,
     stored_outcomes::{intents_with_stored_outcome, stored_outcome},
 };
 use crate::{
@@ -114,29 +115,25 @@ impl Authorizer {
         Ok((authorizer, outcomes))
     }
 
-    /// Requests a verdict from the ledger. `credential` is that of a verified workload token.
+    /// Requests a verdict from the ledger.
     pub(crate) async fn authorize(
         &self,
         request: AuthorizationRequest,
         caller: &Caller,
-        credential: Option<v1::Credential>,
     ) -> Result<AuthorizationResponse, ApiError> {
         let deadline = Instant::now() + request.timeout()?;
         self.intents.recall(&request, caller, deadline).await?;
-        self.authorize_recalled(request, caller, credential, deadline)
-            .await
+        self.authorize_recalled(request, caller, deadline).await
     }
 
-    /// If another relay has served the session meanwhile, describes the call again, by what the
-    /// relay then knows to be a part of the session.
+    /// Reloads the session and retries if another relay has changed it.
     async fn authorize_recalled(
         &self,
         request: AuthorizationRequest,
         caller: &Caller,
-        credential: Option<v1::Credential>,
         deadline: Instant,
     ) -> Result<AuthorizationResponse, ApiError> {
-        let (request, credential) = (&request, &credential);
+        let request = &request;
         let mut is_first = true;
         until_current(|| {
             let is_recalled = std::mem::take(&mut is_first);
@@ -144,11 +141,8 @@ impl Authorizer {
                 if !is_recalled {
                     self.intents.recall(request, caller, deadline).await?;
                 }
-                self.attempt(
-                    ValidRequest::new(request.clone(), caller, deadline)?,
-                    credential.clone(),
-                )
-                .await
+                self.attempt(ValidRequest::new(request.clone(), caller, deadline)?)
+                    .await
             }
         })
         .await
@@ -157,12 +151,11 @@ impl Authorizer {
     async fn attempt(
         &self,
         mut request: ValidRequest<'_>,
-        credential: Option<v1::Credential>,
     ) -> Result<AuthorizationResponse, ApiError> {
         let caller = request.caller;
 
         // Classify before redacting: the tool map needs the real arguments.
-        let mut call = self.intents.classify(&mut request, credential).await?;
+        let mut call = self.intents.classify(&mut request).await?;
         let mut intent = self.intents.redact(&request, &mut call)?;
         self.approvals.prepare(&request, &call, &mut intent).await?;
 

@@ -18,7 +18,7 @@ use proofline_tools::{LOG_PREFIX, ToolMap};
 use serde::{Deserialize, Deserializer, de};
 use thiserror::Error;
 
-pub(crate) use self::caller::CallerConfig;
+pub(crate) use self::caller::{AgentClaims, CallerConfig};
 use self::caller::{claims_error, resolve_keys};
 pub(crate) use self::caller_tables::CallerTables;
 pub(crate) use self::relay_paths::{RelayPaths, tenant_path};
@@ -196,6 +196,9 @@ pub struct TenantConfig {
     /// File of mode 600 with the key that signs access tokens. It can be replaced while the relay
     /// runs.
     pub token_key: Option<PathBuf>,
+    /// The SHA-256, in hexadecimal, of the token with which Kubernetes' API server asks about access
+    /// tokens. Without it, nobody may ask.
+    pub review_token_sha256: Option<String>,
     /// The relay that verifies sign-ins, if this one may not.
     pub identity_team: Option<IdentityTeamConfig>,
 }
@@ -480,6 +483,10 @@ impl Config {
                  less",
                 tenant.id
             ));
+        }
+        let mut digests = self.tenants.iter().flat_map(|it| &it.review_token_sha256);
+        if !digests.all(|digest| is_sha256(digest)) {
+            return Some("`review_token_sha256` needs 64 hexadecimal digits".to_owned());
         }
         self.server_error(&tenants)
     }

@@ -2,6 +2,7 @@
 //!
 //! Each translates its protocol into calls of a tenant's parts, and decides nothing itself.
 
+mod credential;
 mod devices;
 mod grpc;
 pub(crate) mod hooks;
@@ -9,6 +10,7 @@ pub(crate) mod http;
 mod issuers;
 pub(crate) mod mcp;
 pub(crate) mod otlp;
+mod review;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -100,4 +102,8 @@ impl Relay {
         let tenant = self.tenants.get(caller.tenant());
         tenant.ok_or_else(|| RequestOrigin::Network.unknown_caller())
     }
+}
+
+fn bearer_of(headers: &HeaderMap) -> Option<&str> {
+    bearer(headers.get(header::AUTHORIZATION)?.to_str().ok()?)
 }

@@ -6,13 +6,15 @@
 mod claims;
 mod keyring;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use proofline_client::Link;
 use proofline_proto::{
     feature::Feature,
     v1::{self, TokenRefusal, event::Body},
 };
-use tokio::time::{Instant, timeout_at};
+use proofline_tools::TokenPolicy;
+use tokio::time::{Instant, timeout, timeout_at};
 
 pub(crate) use self::{claims::Grant, keyring::Keyring};
 use crate::{
@@ -24,6 +26,9 @@ use crate::{
     },
     storage::store::RelayStore,
 };
+
+/// Longer than an election, and shorter than the timeout of Kubernetes' webhooks.
+const REVIEW_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Issues one tenant's tokens. Errors are sentences for the response.
 #[derive(Debug)]
@@ -55,29 +60,42 @@ impl TokenIssuer {
         };
         let tool = intent.tool.as_ref()?;
         let policy = maps.tools.token(&tool.server_id, &tool.name)?;
-        let agent = claims::agent_id(event);
 
-        let refusal = match recipient {
-            TokenRecipient::Nobody => return None,
-            _ if recipient != TokenRecipient::of_server(&tool.server_id) => FOR_PROXY.to_owned(),
-            _ if !policy.is_in_log => "the tool's map is not in the log: registrars add it with \
-                                       `proofline rules activate --tools`"
-                .to_owned(),
-            _ if !Feature::AccessTokens.is_in(maps.apply_version) => NEEDS_UPGRADE.to_owned(),
-            _ if !policy.admits(agent) => {
-                format!("the tool map gives the agent {agent:?} no token for this tool")
+        match recipient {
+            TokenRecipient::Nobody => None,
+            _ if recipient != TokenRecipient::of_server(&tool.server_id) => {
+                Some(Err(FOR_PROXY.to_owned()))
             }
-            _ => {
-                return Some(self.keyring.signer().map(|signer| v1::TokenRequest {
-                    audience: policy.audience.clone(),
-                    scopes: policy.scopes.clone(),
-                    lifetime_s: policy.lifetime_s,
-                    key_id: signer.key_id().to_owned(),
-                    tool_maps_digest: maps.bundle_digest.clone(),
-                }));
-            }
-        };
-        Some(Err(refusal))
+            _ => Some(self.request_under(policy, maps, event)),
+        }
+    }
+
+    pub(crate) fn request_under(
+        &self,
+        policy: &TokenPolicy,
+        maps: &ActiveMaps,
+        event: &v1::Event,
+    ) -> Result<v1::TokenRequest, String> {
+        let agent = claims::agent_id(event);
+        if !policy.is_in_log {
+            return Err(NOT_IN_LOG.to_owned());
+        }
+        if !Feature::AccessTokens.is_in(maps.apply_version) {
+            return Err(NEEDS_UPGRADE.to_owned());
+        }
+        if !policy.admits(agent) {
+            return Err(format!(
+                "the tool map gives the agent {agent:?} no token for this tool"
+            ));
+        }
+
+        Ok(v1::TokenRequest {
+            audience: policy.audience.clone(),
+            scopes: policy.scopes.clone(),
+            lifetime_s: policy.lifetime_s,
+            key_id: self.keyring.signer()?.key_id().to_owned(),
+            tool_maps_digest: maps.bundle_digest.clone(),
+        })
     }
 
     /// Names the current key in a request that has waited for an approval.
@@ -94,7 +112,7 @@ impl TokenIssuer {
         grant: &Grant,
         recipient: TokenRecipient,
     ) -> AuthorizationResponse {
-        answer.with_token(self.sign(grant, recipient))
+        answer.with_token(self.sign_for(grant, recipient))
     }
 
     /// Adds the same token to the response to a retry, unless the call has been contained since.
@@ -113,7 +131,7 @@ impl TokenIssuer {
 
         let checking = client.check_token(collector_id, grant.index);
         let token = match timeout_at(deadline, checking).await {
-            Ok(Ok(status)) if status.refusal == 0 => self.sign(grant, recipient),
+            Ok(Ok(status)) if status.refusal == 0 => self.sign_for(grant, recipient),
             Ok(Ok(status)) => Err(status.refusal().in_words().to_owned()),
             Ok(Err(_)) | Err(_) => {
                 Err("the ledger has not confirmed that the call is still allowed".to_owned())
@@ -122,10 +140,35 @@ impl TokenIssuer {
         answer.with_token(token)
     }
 
-    fn sign(&self, grant: &Grant, recipient: TokenRecipient) -> Result<AccessToken, String> {
+    /// Checks that the call of a token, from any of the tenant's relays, is open and not contained.
+    pub(crate) async fn review(&self, token_id: &str) -> Result<(), String> {
+        // An older node reads the index 0, which grants no token.
+        let request = &v1::CheckTokenRequest {
+            collector_id: self.registration.collector_id.clone(),
+            index: 0,
+            token_id: token_id.to_owned(),
+        };
+        let call = |link: Link| async move { link.ingest_api().check_token(request.clone()).await };
+
+        match timeout(REVIEW_TIMEOUT, self.registration.client.call(call)).await {
+            Ok(Ok(status)) if status.refusal == 0 => Ok(()),
+            Ok(Ok(status)) if status.refusal() == TokenRefusal::Expired => {
+                Err("the token's call has ended".to_owned())
+            }
+            Ok(Ok(status)) => Err(status.refusal().in_words().to_owned()),
+            Ok(Err(error)) => Err(format!("the ledger does not confirm the token: {error}")),
+            Err(_) => Err("the ledger does not confirm the token in time".to_owned()),
+        }
+    }
+
+    fn sign_for(&self, grant: &Grant, recipient: TokenRecipient) -> Result<AccessToken, String> {
         if recipient != grant.recipient() {
             return Err(FOR_PROXY.to_owned());
         }
+        self.sign(grant)
+    }
+
+    pub(crate) fn sign(&self, grant: &Grant) -> Result<AccessToken, String> {
         if grant.has_expired() {
             return Err(TokenRefusal::Expired.in_words().to_owned());
         }
@@ -140,3 +183,5 @@ impl TokenIssuer {
 /// An agent that held such a token could send the server other arguments than were judged.
 const FOR_PROXY: &str = "the token of a server's tool goes only to that server, by the HTTP proxy";
 const NEEDS_UPGRADE: &str = "access tokens need apply version 4: run `proofline cluster upgrade`";
+const NOT_IN_LOG: &str =
+    "the tool's map is not in the log: registrars add it with `proofline rules activate --tools`";

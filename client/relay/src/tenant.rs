@@ -14,7 +14,9 @@ use tokio::{task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    authorization::{Authorizer, Dependencies, OutcomeRecorder, intents_with_stored_outcome},
+    authorization::{
+        Authorizer, Dependencies, OutcomeRecorder, ShellTokens, intents_with_stored_outcome,
+    },
     config::{Config, TenantConfig},
     delivery::{forwarder::Forwarder, registration::Registration, staleness::StalenessCheck},
     issuing::TokenIssuer,
@@ -50,6 +52,7 @@ pub(crate) struct Tenant {
     pub(crate) telemetry: Arc<TelemetryReceiver>,
     pub(crate) issuer: Arc<TokenIssuer>,
     pub(crate) authorizer: Authorizer,
+    pub(crate) shell_tokens: ShellTokens,
     pub(crate) outcomes: Arc<OutcomeRecorder>,
     /// Ends with a fault if another relay has taken over.
     forwarding: Mutex<Option<JoinHandle<Option<Fault>>>>,
@@ -136,6 +139,7 @@ impl Tenant {
         outcomes.resume(unfinished).await?;
 
         let tenant = Arc::new(Self {
+            shell_tokens: ShellTokens::new(&parts),
             registration: parts.registration,
             storage: parts.storage,
             policy: parts.policy,

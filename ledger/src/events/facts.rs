@@ -182,6 +182,9 @@ pub(crate) fn observe<'a>(
         let bound = slot.and_then(|slot| ledger.sessions.at(slot)?.initiator());
         event_fields::fill_person(&mut facts, event, bound);
     }
+    if Feature::WorkloadFacts.is_in(version) {
+        event_fields::fill_workload(&mut facts, event);
+    }
 
     // 3. The rows of its session and agent.
     let mut session = SessionState::open(ledger, writes, event, (&tenant, agent), slot, now)?;

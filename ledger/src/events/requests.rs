@@ -1,9 +1,21 @@
 //! Recognizes a caller's request through any relay: docs/reference/formats.md, section 6.9.
 //!
-//! Invariants:
-//! - Only the repeat of a running call is recorded, because that renews a permission.
-//! - An outcome is recorded exactly if it says more than the call's earlier ones. Its relay may have
-//!   acknowledged it without knowing those.
+//! The rule: one request is one call, however often and wherever it is sent. Its row has the verdict of
+//! its latest attempt and the state of its call, which decide what a further intent is:
+//!
+//! | the request | a further intent under its id |
+//! |---|---|
+//! | is allowed, and its call is open | is recorded as a repeat, because that renews a permission |
+//! | is held, and has no answer yet | is rejected as a duplicate |
+//! | has had its approval answered, needed a step-up, or reached no caller | is a new attempt |
+//! | is denied, or its call has ended | is rejected as a duplicate, unless its kind lets ids be reused |
+//!
+//! An outcome is recorded exactly if it says more than the call's earlier ones, because its relay may
+//! have acknowledged it without knowing those.
+//!
+//! For example, relay A dies after the ledger has allowed a call, and the agent retries through relay B.
+//! That is a repeat, so the call counts once. B reports its success. When A returns and reports UNKNOWN,
+//! that says less, and is rejected.
 
 use proofline_proto::{
     feature::Feature,
@@ -32,7 +44,7 @@ pub(super) enum RequestMatch {
     /// It has no request, or ends an attempt that a later one has replaced.
     Unrelated,
     First,
-    /// It is a new attempt at the call that these intents had asked for in vain.
+    /// It retries a call whose earlier intents, these, were held.
     AfterHold(Vec<Vec<u8>>),
     /// It asks again for this running call.
     Repeat(RequestRow),
@@ -76,13 +88,13 @@ pub(super) fn find(
     let Some(row) = row.filter(is_recent) else {
         return Ok(RequestMatch::First);
     };
-    let is_free = match request.kind() {
+    let id_may_be_reused = match request.kind() {
         RequestKind::FailOpenCall => true,
         RequestKind::ReusableCall => row.state() != CallState::Open,
         _ => row.state() == CallState::Undelivered || row.verdict() == Verdict::StepUp,
     };
     let is_same = row.fingerprint == fingerprint(event, request);
-    if is_free {
+    if id_may_be_reused {
         return Ok(if is_same {
             next_attempt(row)
         } else {

@@ -1,7 +1,8 @@
 //! Grants access tokens, in the same commit as the verdict. The collector signs them.
 //!
 //! Invariants: only an ALLOW under enforced rules grants one, and a call gets at most one, however
-//! many reports or retries it has.
+//! many reports or retries it has. A shell call is the exception: its programs ask while it runs, and
+//! each gets a new token.
 
 use proofline_proto::units::SECOND_NS;
 use proofline_proto::v1::{self, TargetKind, TokenRefusal, Verdict, event::Body};
@@ -10,7 +11,7 @@ use crate::commands::{containment, token_keys};
 use crate::crypto::hash::Hash;
 use crate::events::decision::MORE_FINDINGS;
 use crate::events::facts::{Observation, calls::EarlierToken};
-use crate::model::event::is_unasked;
+use crate::model::event::{is_for_shell_token, is_unasked};
 use crate::model::target::target;
 use crate::state::Ledger;
 use crate::storage::store::StoreFault;
@@ -31,14 +32,15 @@ pub(super) fn grant(
         return Ok(None);
     }
 
-    let earlier = observed
-        .first
-        .as_ref()
-        .and_then(|first| first.token.as_ref());
+    let first = observed.first.as_ref();
+    let is_running = first.is_some_and(|first| first.is_permitted_request);
+    let earlier = first.and_then(|first| first.token.as_ref());
     let grant = if let Some(refusal) = refusal_by_rules(ledger, request, decision) {
         refused(refusal)
     } else if !token_keys::is_registered(writes, &event.tenant_id, collector_id, &request.key_id)? {
         refused(TokenRefusal::UnknownKey)
+    } else if is_for_shell_token(event, ledger.log.version) && !is_running {
+        refused(TokenRefusal::Expired)
     } else if let Some(earlier) = earlier {
         repeated(ledger, writes, event, request, earlier)?
     } else {

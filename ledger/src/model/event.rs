@@ -28,6 +28,11 @@ pub(crate) fn is_target_report(event: &v1::Event, version: u32) -> bool {
         && !matches!(event.body, Some(v1::event::Body::ActionIntent(_)) if !is_unasked(event))
 }
 
+/// Returns whether an event asks for a new token for a running shell call.
+pub(crate) fn is_for_shell_token(event: &v1::Event, version: u32) -> bool {
+    Feature::ShellTokens.is_in(version) && proofline_proto::relayed::requests_shell_token(event)
+}
+
 /// Returns whether an event may define what is usual. An agent could claim anything, and a target
 /// also reports what nobody allowed.
 pub(crate) fn is_vouched_for(event: &v1::Event, version: u32) -> bool {

@@ -45,7 +45,7 @@ pub use succession::{
     command_index, first_receipt, genesis, grants_of, is_unconfirmed, logs, loss_reports,
     registrar_keys, retired_nodes,
 };
-pub use tokens::{check_token, token_keys};
+pub use tokens::{check_token, review_token, token_keys};
 
 /// Entries read between checks of the byte limit.
 const ENTRIES_AT_ONCE: usize = 16;

@@ -148,7 +148,7 @@ pub(super) const ATTRIBUTES: &[Attribute] = attributes! {
     }
     OptionalBool { approval_covers amount_in_purpose untrusted_target read_free_text history scope_covers unsourced_local }
     OptionalLong { session_denied_recent session_spawned_recent reach_outside_development repeats }
-    OptionalText { effect outline }
+    OptionalText { effect outline verified_workload verified_instance verified_repository verified_revision reported_model }
 };
 
 /// The attributes that apply version 4 added.
@@ -159,6 +159,9 @@ const ADDED_IN_5: [&str; 2] = ["repeats", "unsourced_local"];
 
 /// The schema of the newest apply version, in Cedar's own notation.
 pub(crate) static SCHEMA: LazyLock<String> = LazyLock::new(|| schema(ATTRIBUTES.iter()));
+
+/// The schema of apply version 5.
+pub(super) static SCHEMA_5: LazyLock<String> = LazyLock::new(|| schema(before_6()));
 
 /// The schema of apply version 4.
 pub(super) static SCHEMA_4: LazyLock<String> = LazyLock::new(|| schema(before_5()));
@@ -172,9 +175,13 @@ pub(super) static SCHEMA_3: LazyLock<String> =
 pub(crate) static BASE_SCHEMA: LazyLock<String> =
     LazyLock::new(|| schema(before_5().filter(|attribute| !attribute.is_optional())));
 
+fn before_6() -> impl Iterator<Item = &'static Attribute> {
+    let is_new = |name: &str| name.starts_with("verified_") || name == "reported_model";
+    ATTRIBUTES.iter().filter(move |it| !is_new(it.name))
+}
+
 fn before_5() -> impl Iterator<Item = &'static Attribute> {
-    ATTRIBUTES
-        .iter()
+    before_6()
         .filter(|attribute| !attribute.is_of_person() && !ADDED_IN_5.contains(&attribute.name))
 }
 

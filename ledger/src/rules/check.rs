@@ -13,7 +13,7 @@ use miette::Diagnostic;
 use proofline_proto::feature::Feature;
 
 use super::annotations::{Rule, annotation};
-use super::attributes::{ATTRIBUTES, Attribute, BASE_SCHEMA, SCHEMA, SCHEMA_3, SCHEMA_4};
+use super::attributes::{ATTRIBUTES, Attribute, BASE_SCHEMA, SCHEMA, SCHEMA_3, SCHEMA_4, SCHEMA_5};
 use super::exception::Exception;
 use super::fault::{RuleFault, RuleProblem, line_and_column};
 use super::guard::Guard;
@@ -48,6 +48,7 @@ pub(super) struct CheckedPolicy {
 /// The Cedar objects shared by all rule sets.
 struct CedarEnvironment {
     schema: Schema,
+    schema_5: Schema,
     schema_4: Schema,
     schema_3: Schema,
     base_schema: Schema,
@@ -65,6 +66,7 @@ static CEDAR: LazyLock<CedarEnvironment> = LazyLock::new(|| {
 impl CedarEnvironment {
     fn new() -> Result<Self, Box<dyn std::error::Error>> {
         let (schema, _) = Schema::from_cedarschema_str(&SCHEMA)?;
+        let (schema_5, _) = Schema::from_cedarschema_str(&SCHEMA_5)?;
         let (schema_4, _) = Schema::from_cedarschema_str(&SCHEMA_4)?;
         let (schema_3, _) = Schema::from_cedarschema_str(&SCHEMA_3)?;
         let (base_schema, _) = Schema::from_cedarschema_str(&BASE_SCHEMA)?;
@@ -76,6 +78,7 @@ impl CedarEnvironment {
 
         Ok(Self {
             schema,
+            schema_5,
             schema_4,
             schema_3,
             base_schema,
@@ -100,8 +103,10 @@ fn of_set(fault: RuleFault) -> Vec<RuleProblem> {
 /// Reads a text and checks everything that can be checked without facts.
 pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RuleProblem>> {
     let cedar = &*CEDAR;
-    let (bytes_max, rules_max, schema) = if Feature::PersonFacts.is_in(version) {
+    let (bytes_max, rules_max, schema) = if Feature::WorkloadFacts.is_in(version) {
         (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, &cedar.schema)
+    } else if Feature::PersonFacts.is_in(version) {
+        (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, &cedar.schema_5)
     } else if Feature::Outlines.is_in(version) {
         (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, &cedar.schema_4)
     } else if Feature::RuleBundles.is_in(version) {

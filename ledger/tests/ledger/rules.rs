@@ -196,6 +196,7 @@ fn mistake_is_reported_once_with_its_remedy() {
         ("context.arguments.amount > 1", 5, "tool map"),
         ("context.ammount > 1", 5, "`amount`"),
         ("context.person_verified", 4, "cluster upgrade"),
+        ("context.verified_workload == \"a\"", 5, "cluster upgrade"),
     ] {
         let found = RuleSet::parse_under(&alert("mine", condition), version).unwrap_err();
         assert!(

@@ -46,14 +46,22 @@ struct Claims<'a> {
     events: EventsClaim<'a>,
 }
 
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 #[serde(untagged)]
 enum SubjectId<'a> {
     Simple(SubjectMember<'a>),
     Complex(ComplexSubject<'a>),
 }
 
+/// The subject within an event, where drafts of the framework had it. Okta still reads it there.
 #[derive(Serialize)]
+#[serde(untagged)]
+enum EventSubject<'a> {
+    User { user: SubjectMember<'a> },
+    Complex(ComplexSubject<'a>),
+}
+
+#[derive(Clone, Serialize)]
 #[serde(tag = "format", rename_all = "snake_case")]
 enum SubjectMember<'a> {
     IssSub { iss: &'a str, sub: &'a str },
@@ -62,7 +70,7 @@ enum SubjectMember<'a> {
 }
 
 /// Its members name one subject together: a session of a principal, carried on by an application.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 struct ComplexSubject<'a> {
     format: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -137,6 +145,8 @@ struct CaepEvent<'a> {
     friendly_name: Option<&'a str>,
     /// The page of the console. Receivers ignore members that they do not know.
     proofline_link: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    subject: Option<Box<EventSubject<'a>>>,
 }
 
 /// Returns the claims of a message as JSON.
@@ -153,14 +163,23 @@ pub(super) fn claims(
         .as_ref()
         .ok_or("the message is about nothing that a stream can name")?;
     let seconds = message.committed.0 / 1_000_000_000;
-    let events = events(links, signal, target, message, change, by, seconds)?;
+    let sub_id = subject(stream.subject_form(), signal, target);
+    let events = events(
+        links,
+        (signal, &sub_id),
+        target,
+        message,
+        change,
+        by,
+        seconds,
+    )?;
     let claims = Claims {
         iss: &stream.issuer,
         jti: &message.jti,
         iat: seconds,
         aud: &stream.audience,
         txn: Some(format!("ctn-{:012}", message.containment)),
-        sub_id: subject(stream.subject_form(), signal, target),
+        sub_id,
         events,
     };
     serde_json::to_string(&claims).map_err(|error| error.to_string())
@@ -197,7 +216,7 @@ pub(super) fn about_stream(
 
 fn events<'a>(
     links: ConsoleLinks<'_>,
-    signal: &Signal,
+    (signal, sub_id): (&Signal, &SubjectId<'a>),
     target: &'a Target,
     message: &QueuedMessage,
     change: &Containment,
@@ -221,10 +240,17 @@ fn events<'a>(
         change_type: None,
         friendly_name: None,
         proofline_link: links.incident(&target.tenant_id, message.entry.0),
+        subject: None,
     };
 
     let (name, event) = match signal.kind() {
-        SignalKind::SessionRevoked => ("session-revoked", bare),
+        SignalKind::SessionRevoked => {
+            let subject = Some(Box::new(match sub_id.clone() {
+                SubjectId::Simple(user) => EventSubject::User { user },
+                SubjectId::Complex(complex) => EventSubject::Complex(complex),
+            }));
+            ("session-revoked", CaepEvent { subject, ..bare })
+        }
         SignalKind::TokenClaimsChange if !signal.token_issuer.is_empty() => (
             "token-claims-change",
             CaepEvent {

@@ -53,7 +53,9 @@ impl NodeContext {
             let state = state.clone();
             let genesis = spawn_blocking(move || listing::genesis(&*state, log + 1)).await;
             let end = match genesis {
-                Ok(Ok(genesis)) => genesis.and_then(|it| it.predecessor).ok_or("missing".into()),
+                Ok(Ok(genesis)) => genesis
+                    .and_then(|it| it.predecessor)
+                    .ok_or("missing".into()),
                 Ok(Err(error)) => Err(error.to_string()),
                 Err(error) => Err(error.to_string()),
             };

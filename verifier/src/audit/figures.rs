@@ -205,7 +205,9 @@ impl Audit {
         let excepted = match self.excepted_calls() {
             0 => String::new(),
             calls => format!(
-                "exceptions applied to {}",
+                "exceptions applied to {}{}",
+                // The evidence for one control need not have every call with a finding.
+                if self.scope.pack { "" } else { "at least " },
                 markup::count(calls, "call", "calls")
             ),
         };

@@ -10,7 +10,10 @@ use std::{
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
-use reqwest::Method;
+use reqwest::{
+    Method,
+    header::{HeaderMap, HeaderValue},
+};
 use serde_json::{Map, Value};
 
 use crate::{
@@ -19,7 +22,8 @@ use crate::{
     hook::EXIT_BLOCK,
     local_facts,
     login::LoginFile,
-    remote::{RelayClient, RemoteArguments},
+    remote::{RelayClient, RemoteArguments, TICKET_HEADER},
+    ticket::Ticket,
 };
 
 /// Longer than the relay's authorization timeout, and shorter than the agent's hook timeout.
@@ -98,7 +102,10 @@ async fn answer(arguments: &HookArguments, input: Bytes, is_before_call: bool) -
     } else {
         Method::POST
     };
-    let (status, answer) = relay.call(method, &path, input, REQUEST_TIMEOUT).await?;
+    let mut headers = HeaderMap::new();
+    headers.insert(TICKET_HEADER, HeaderValue::from_static("wanted"));
+    let calling = relay.call_with(method, &path, headers, input.clone(), REQUEST_TIMEOUT);
+    let (status, headers, answer) = calling.await?;
 
     // The relay does not know under which address the person would have to sign in.
     let address = &arguments.relay.relay;
@@ -124,6 +131,12 @@ async fn answer(arguments: &HookArguments, input: Bytes, is_before_call: bool) -
         .unwrap_or(status.as_str());
     ensure!(status.is_success() || arguments.status, "{message}");
 
+    // Without its ticket the call still runs, and gets no token.
+    if let Some(secret) = headers.get(TICKET_HEADER)
+        && let Err(error) = Ticket::store(secret.as_bytes(), &input, &arguments.relay)
+    {
+        eprintln!("Proofline: this call will get no access token: {error:#}");
+    }
     print(&answer)?;
 
     // Not before a call, whose verdict must not wait. A failure shows as a silent device.

@@ -1680,6 +1680,7 @@ type CheckTokenRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CollectorId   string                 `protobuf:"bytes,1,opt,name=collector_id,json=collectorId,proto3" json:"collector_id,omitempty"`
 	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	TokenId       string                 `protobuf:"bytes,3,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"` // in place of `index`: a token of any of the tenant's collectors. EXPIRED then means that its call has ended. Not in release 0.5.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1726,6 +1727,13 @@ func (x *CheckTokenRequest) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *CheckTokenRequest) GetTokenId() string {
+	if x != nil {
+		return x.TokenId
+	}
+	return ""
 }
 
 type CheckTokenResponse struct {
@@ -10348,10 +10356,11 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x05field\x18\t \x01(\tR\x05field\x12!\n" +
 	"\fduplicate_of\x18\n" +
 	" \x01(\x04R\vduplicateOf\x12.\n" +
-	"\x05token\x18\v \x01(\v2\x18.proofline.v1.TokenGrantR\x05token\"L\n" +
+	"\x05token\x18\v \x01(\v2\x18.proofline.v1.TokenGrantR\x05token\"g\n" +
 	"\x11CheckTokenRequest\x12!\n" +
 	"\fcollector_id\x18\x01 \x01(\tR\vcollectorId\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"J\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x19\n" +
+	"\btoken_id\x18\x03 \x01(\tR\atokenId\"J\n" +
 	"\x12CheckTokenResponse\x124\n" +
 	"\arefusal\x18\x01 \x01(\x0e2\x1a.proofline.v1.TokenRefusalR\arefusal\"V\n" +
 	"\x14ListTokenKeysRequest\x12\x1b\n" +

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, str::FromStr, sync::LazyLock};
 
-use proofline_proto::v1::ActionVerb;
+use proofline_proto::v1::{ActionIntent, ActionVerb};
 use serde::Deserialize;
 
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
     name,
     program::{ProgramTable, program_name},
     spec::ToolSpec,
-    token::TokenPolicy,
+    token::{ShellPolicies, TokenPolicy},
     workspace::Workspace,
 };
 
@@ -87,6 +87,8 @@ pub struct ToolMap {
     /// Patterns of the repositories in which a plain push to the main branch is routine.
     #[serde(default)]
     pub(crate) works_on_main: Vec<String>,
+    #[serde(default)]
+    shell_token: ShellPolicies,
     #[serde(skip)]
     pub(crate) has_outlines: bool,
     #[serde(skip)]
@@ -162,6 +164,7 @@ impl ToolMap {
             known.recognize = tools.recognize.or(known.recognize);
         }
         self.when.extend(later.when);
+        self.shell_token.0.extend(later.shell_token.0);
         self.works_on_main.extend(later.works_on_main);
         self.read_unmapped = later.read_unmapped.or(self.read_unmapped);
         self.has_outlines |= later.has_outlines;
@@ -310,12 +313,34 @@ impl ToolMap {
         tools.get(tool)?.token.as_ref()
     }
 
-    /// Returns whether any tool gets an access token.
+    /// Returns the token that a shell call's programs get for an audience, and whether it has the
+    /// writing scopes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shell_token(&self, audience: &str, call: &ActionIntent) -> Option<(&TokenPolicy, bool)> {
+        let policy = self.shell_token.0.get(audience)?;
+        Some(if policy.is_changed_by(call) {
+            (&policy.write, true)
+        } else {
+            (&policy.read, false)
+        })
+    }
+
+    /// Returns the audiences for which an agent's shell gets tokens.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shell_audiences(&self, agent: &str) -> Vec<String> {
+        let policies = self.shell_token.0.iter();
+        let own = policies.filter(|(_, policy)| policy.read.admits(agent));
+        own.map(|(audience, _)| audience.clone()).collect()
+    }
+
+    /// Returns whether any tool or shell gets an access token.
     #[must_use]
     pub fn has_tokens(&self) -> bool {
         let of_servers = self.server.values().flat_map(|server| server.tool.values());
         let mut tools = self.tool.values().chain(of_servers);
-        tools.any(|tool| tool.token.is_some())
+        tools.any(|tool| tool.token.is_some()) || !self.shell_token.0.is_empty()
     }
 
     /// Marks the map as one that the log has.
@@ -326,6 +351,9 @@ impl ToolMap {
             if let Some(token) = &mut tool.token {
                 token.is_in_log = true;
             }
+        }
+        for policy in self.shell_token.0.values_mut() {
+            (policy.read.is_in_log, policy.write.is_in_log) = (true, true);
         }
         self
     }

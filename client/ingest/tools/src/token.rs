@@ -1,8 +1,13 @@
-//! The access token that a tool map gives to a tool.
+//! The access tokens that a tool map gives to a tool, and to the programs of a shell.
+
+use std::collections::BTreeMap;
 
 use proofline_ledger::{is_token_access, limits::TOKEN_LIFETIME_MAX_S};
+use proofline_proto::v1::{self, CallEffect};
 use serde::Deserialize;
 use serde_json::{Map, Value};
+
+use crate::program::program_name;
 
 /// Ends an agent's name that stands for all identities under a caller's table.
 const ANY_IDENTITY: &str = "~*";
@@ -132,6 +137,91 @@ impl TryFrom<WrittenPolicy> for TokenPolicy {
             is_in_log: false,
             agents: written.agents,
         })
+    }
+}
+
+/// The tokens that programs get while a shell call runs, by audience.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(try_from = "BTreeMap<String, WrittenShellPolicy>")]
+pub(crate) struct ShellPolicies(pub(crate) BTreeMap<String, ShellPolicy>);
+
+#[derive(Clone, Debug)]
+pub(crate) struct ShellPolicy {
+    pub(crate) read: TokenPolicy,
+    /// It has the reading scopes too.
+    pub(crate) write: TokenPolicy,
+    programs: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenShellPolicy {
+    agents: Vec<String>,
+    read: Vec<String>,
+    #[serde(default)]
+    write: Vec<String>,
+    #[serde(default)]
+    programs: Vec<String>,
+    #[serde(default = "lifetime_s")]
+    lifetime_s: u32,
+    #[serde(rename = "type")]
+    token_type: Option<String>,
+    #[serde(default)]
+    claims: Map<String, Value>,
+}
+
+impl ShellPolicy {
+    /// Returns whether the rules saw one of its programs change something. A step that shows a secret,
+    /// or that is not understood, may change nothing.
+    pub(crate) fn is_changed_by(&self, intent: &v1::ActionIntent) -> bool {
+        use CallEffect::{Change, Destroy, Discard, Open, Publish, Rewrite, Routine, Sensitive};
+
+        let mut steps = intent.outline.iter().flat_map(|outline| &outline.steps);
+        steps.any(|step| {
+            self.programs.contains(&step.program)
+                && matches!(
+                    step.effect(),
+                    Routine | Change | Publish | Sensitive | Discard | Rewrite | Open | Destroy
+                )
+        })
+    }
+
+    fn new(audience: &str, written: WrittenShellPolicy) -> Result<Self, String> {
+        if written.write.is_empty() != written.programs.is_empty() {
+            return Err("give both the `write` scopes and the `programs` that get them".into());
+        }
+        if let Some(name) = written.programs.iter().find(|it| program_name(it) != **it) {
+            return Err(format!("write {name:?} without directory or suffix"));
+        }
+
+        let with_scopes = |scopes| {
+            TokenPolicy::try_from(WrittenPolicy {
+                audience: audience.to_owned(),
+                scopes,
+                agents: written.agents.clone(),
+                lifetime_s: written.lifetime_s,
+                token_type: written.token_type.clone(),
+                claims: written.claims.clone(),
+            })
+        };
+        Ok(Self {
+            read: with_scopes(written.read.clone())?,
+            write: with_scopes([written.read.as_slice(), &written.write].concat())?,
+            programs: written.programs,
+        })
+    }
+}
+
+impl TryFrom<BTreeMap<String, WrittenShellPolicy>> for ShellPolicies {
+    type Error = String;
+
+    fn try_from(written: BTreeMap<String, WrittenShellPolicy>) -> Result<Self, String> {
+        let read = |(audience, policy): (String, _)| match ShellPolicy::new(&audience, policy) {
+            Ok(policy) => Ok((audience, policy)),
+            Err(why) => Err(format!("[shell_token.{audience}]: {why}")),
+        };
+        let policies = written.into_iter().map(read);
+        policies.collect::<Result<_, _>>().map(Self)
     }
 }
 

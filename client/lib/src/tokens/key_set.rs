@@ -124,6 +124,7 @@ impl Client {
         let request = &v1::CheckTokenRequest {
             collector_id: collector_id.to_owned(),
             index,
+            ..Default::default()
         };
         self.call(|link: Link| async move { link.ingest_api().check_token(request.clone()).await })
             .await

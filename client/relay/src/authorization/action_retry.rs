@@ -38,9 +38,7 @@ impl Authorizer {
 
         request.id = Some(id.clone());
         request.action_key = Some(action_key.clone());
-        let mut answer = self
-            .authorize_recalled(request, caller, None, deadline)
-            .await?;
+        let mut answer = self.authorize_recalled(request, caller, deadline).await?;
         if answer.verdict != Verdict::RequireApproval || answer.awaits_confirmation {
             return Ok(answer);
         }

@@ -1,5 +1,17 @@
-//! The report of a hook after a call. It repeats the call, so any relay can find that and read its
-//! result, under every apply version.
+//! The report of a hook after a call.
+//!
+//! The rule: a report ends exactly the call that it is about, on whichever relay it arrives. It repeats
+//! the call's tool and arguments, so it needs no id from the verdict. The steps:
+//!
+//! 1. Find the call, in the relay's own records and in the log. [`CandidateRank`] chooses among several.
+//! 2. If it ran with other arguments than were judged, record what ran as a call of its own, and cancel
+//!    the judged one.
+//! 3. Record the outcome. The start of a background command leaves its call open.
+//!
+//! For example, Gemini CLI runs `make` twice at once, and gives its calls no ids. The first report ends
+//! the older call, and the second the other.
+
+use std::cmp::Reverse;
 
 use proofline_proto::v1::{self, CallState};
 
@@ -38,6 +50,31 @@ struct Candidate {
     key: String,
     record: Option<Box<CallRecord>>,
     logged: Option<v1::LoggedCall>,
+}
+
+/// How well a call fits a report. The fields are in the order of preference.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct CandidateRank {
+    has_same_arguments: bool,
+    /// Of equal running calls the oldest is taken: it makes no difference which has ended.
+    running_since: Option<Reverse<u64>>,
+    /// Of the others, the newest.
+    index: u64,
+}
+
+impl Candidate {
+    fn rank(&self, report: &HookReport) -> CandidateRank {
+        let logged = self.logged.as_ref();
+        let index = logged.map_or(0, |it| it.index);
+        let is_running = logged.is_some_and(|it| it.state() == CallState::Open)
+            && self.record.as_ref().is_some_and(|it| it.awaits_report());
+
+        CandidateRank {
+            has_same_arguments: !report.differs_from(&self.key),
+            running_since: is_running.then_some(Reverse(index)),
+            index,
+        }
+    }
 }
 
 impl HookReport {
@@ -194,7 +231,7 @@ impl Authorizer {
         }
     }
 
-    /// The ledger's word counts, because another relay may have ended the relay's own call.
+    /// The state in the log overrides the relay's own record, because another relay may have ended the relay's own call.
     async fn find_hooked(
         &self,
         report: &HookReport,
@@ -214,20 +251,6 @@ impl Authorizer {
             logged => logged?,
         };
 
-        // Of equal calls the oldest running one is taken: it makes no difference which has ended.
-        let rank = |it: &Candidate| {
-            let is_open = it
-                .logged
-                .as_ref()
-                .is_some_and(|it| it.state() == CallState::Open);
-            let is_running = is_open && it.record.as_ref().is_some_and(|it| it.awaits_report());
-            let index = it.logged.as_ref().map_or(0, |it| it.index);
-            (
-                !report.differs_from(&it.key),
-                is_running,
-                if is_running { !index } else { index },
-            )
-        };
         let own_index = own
             .as_ref()
             .and_then(|own| own.record.as_ref().filter(|it| it.awaits_report()))
@@ -239,10 +262,12 @@ impl Authorizer {
                     .any(|it| own.as_ref().is_some_and(|own| own.key == it.key))
         });
 
-        let best = logged.into_iter().max_by_key(rank);
+        let best = logged.into_iter().max_by_key(|it| it.rank(report));
         let found = match (own, best) {
             (Some(own), Some(best))
-                if is_own_unlisted && !rank(&best).1 && !report.differs_from(&own.key) =>
+                if is_own_unlisted
+                    && best.rank(report).running_since.is_none()
+                    && !report.differs_from(&own.key) =>
             {
                 Some(own)
             }
@@ -428,7 +453,7 @@ impl Authorizer {
                 .recall_briefly(caller, (&call.session, &call.parent_session), true)
                 .await?;
             let mut request = ValidRequest::new(call, caller, self.logged.deadline(true))?;
-            let mut classified = self.intents.classify(&mut request, None).await?;
+            let mut classified = self.intents.classify(&mut request).await?;
             let mut intent = self.intents.redact(&request, &mut classified)?;
             let targets = self
                 .intents

@@ -140,7 +140,6 @@ impl IntentBuilder {
     pub(super) async fn classify(
         &self,
         request: &mut ValidRequest<'_>,
-        credential: Option<v1::Credential>,
     ) -> Result<ClassifiedCall, ApiError> {
         self.policy.maps.known_by(request.deadline).await?;
 
@@ -153,7 +152,7 @@ impl IntentBuilder {
         let mut update = self.sessions.update(caller.name());
         let mut session = update.bind(caller, &body.claim())?;
         caller.check_purpose(session.purpose.as_deref())?;
-        session.attribution.credential = credential.or(session.attribution.credential);
+        describe_agent(&mut session.attribution, body);
         body.parent_session
             .clone_from(&session.session.parent_session_id);
 
@@ -373,5 +372,19 @@ impl IntentBuilder {
     /// Returns the names of the tool maps that read a caller's calls now.
     pub(super) fn tool_maps(&self, caller: &Caller) -> Result<Vec<String>, ApiError> {
         Ok(self.policy.maps.for_caller(caller)?.sources.clone())
+    }
+}
+
+/// Adds a request's model and its verified workload token. The workload of the caller's own token
+/// stays.
+fn describe_agent(attribution: &mut v1::Attribution, request: &AuthorizationRequest) {
+    let agent = attribution.agent.get_or_insert_default();
+    agent.model_name = request.model.clone().unwrap_or_default();
+
+    if let Some(workload) = &request.workload {
+        attribution.credential = Some(workload.credential.clone());
+        if agent.spiffe_id.is_empty() {
+            agent.spiffe_id.clone_from(&workload.subject);
+        }
     }
 }

@@ -59,6 +59,9 @@ pub struct CallerConfig {
     pub audience: Option<String>,
     /// With `claims`: the claim that identifies the subject. Default: `sub`.
     pub subject_claim: Option<String>,
+    /// With `claims`: the claims that describe the agent's `workload`, `instance`, `repository` and
+    /// `revision`. A token that lacks one is refused.
+    pub agent_claims: Option<AgentClaims>,
     /// With `claims`: what the subjects are. Default: `person` with a `client_id`, else `workload`.
     pub kind: Option<CallerKind>,
     /// With `claims`: the issuer's public keys as a JWK set, in a file or at a URL. Default: those
@@ -99,6 +102,20 @@ pub(super) fn resolve_keys(keys: &mut Option<String>, directory: &Path) {
     if let Some(keys) = keys.as_mut().filter(|keys| !keys.contains("://")) {
         *keys = directory.join(&*keys).display().to_string();
     }
+}
+
+/// The names of the claims that describe an agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AgentClaims {
+    /// What runs it, such as `sub`.
+    pub workload: Option<String>,
+    /// Which copy it is, such as `/kubernetes.io/pod/name`.
+    pub instance: Option<String>,
+    /// The repository that it was deployed from.
+    pub repository: Option<String>,
+    /// Its branch, tag or commit, such as `ref`.
+    pub revision: Option<String>,
 }
 
 /// What the subjects of a table are.
@@ -154,6 +171,7 @@ pub(super) fn claims_error(caller: &CallerConfig) -> Option<String> {
         let of_claims = [
             ("audience", caller.audience.is_some()),
             ("subject_claim", caller.subject_claim.is_some()),
+            ("agent_claims", caller.agent_claims.is_some()),
             ("kind", caller.kind.is_some()),
             ("keys", caller.keys.is_some()),
             ("ca_file", caller.ca_file.is_some()),

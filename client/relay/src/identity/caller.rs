@@ -25,6 +25,8 @@ pub(crate) struct Caller {
     suffix: String,
     /// When its token expires.
     expiry: Option<Instant>,
+    /// What its token says of its agent's workload, instance and deployment.
+    verified: Arc<v1::Agent>,
     /// The tool map of the agent whose hook makes the request.
     hook_map: Option<&'static str>,
 }
@@ -61,13 +63,19 @@ impl Caller {
             revoked: CancellationToken::new(),
             suffix: String::new(),
             expiry: None,
+            verified: Arc::default(),
             hook_map: None,
         }
     }
 
     /// Returns one of the identities that this table admits. All that the relay and the ledger keep
     /// for a caller or an agent is its own, because its names end in `suffix`.
-    pub(super) fn for_identity(&self, subject: String, suffix: String, expiry: Instant) -> Self {
+    pub(super) fn for_identity(
+        &self,
+        (subject, agent): (String, v1::Agent),
+        suffix: String,
+        expiry: Instant,
+    ) -> Self {
         let config = CallerConfig {
             name: format!("{}{suffix}", self.config.name),
             subjects: vec![subject],
@@ -77,6 +85,7 @@ impl Caller {
             config: Arc::new(config),
             suffix,
             expiry: Some(expiry),
+            verified: Arc::new(agent),
             ..self.clone()
         }
     }
@@ -145,7 +154,7 @@ impl Caller {
         Ok(v1::Agent {
             agent_id: id + &self.suffix,
             framework: editor.unwrap_or_default().to_owned(),
-            ..Default::default()
+            ..(*self.verified).clone()
         })
     }
 

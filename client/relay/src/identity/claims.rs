@@ -11,12 +11,15 @@ use std::{
 
 use anyhow::Result;
 use proofline_oidc::{ClaimError, Claims, DeviceClient, EXPIRED, TokenError, Verifier};
-use proofline_proto::clock;
+use proofline_proto::{clock, v1};
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
 use super::caller::{ANY, Caller};
-use crate::protocol::response::{ApiError, ErrorCode};
+use crate::{
+    config::AgentClaims,
+    protocol::response::{ApiError, ErrorCode},
+};
 
 /// A token is verified again after this time, so that a withdrawn key takes effect.
 const VERIFIED_FOR: Duration = Duration::from_mins(5);
@@ -64,12 +67,13 @@ impl ClaimsTable {
         own.keys == other.keys && own.audience == other.audience
     }
 
-    /// Returns the subject of a verified token that the table admits, and how long it is valid.
+    /// Returns the subject and the agent of a verified token that the table admits, and how long it is
+    /// valid.
     async fn admit(
         &self,
         token: &str,
         mut claims: Claims,
-    ) -> Result<(String, Duration), TokenError> {
+    ) -> Result<((String, v1::Agent), Duration), TokenError> {
         let config = &self.template.config;
 
         // Only a person has more claims at the provider than in the token.
@@ -100,17 +104,43 @@ impl ClaimsTable {
             }
         }
 
-        let subject = claims.subject(subject_claim).map_err(unreadable)?;
-        if subject == ANY || subject.len() > SUBJECT_BYTES_MAX || subject.contains(char::is_control)
-        {
-            return Err(
-                format!("its claim {subject_claim:?} cannot be the id of a subject").into(),
-            );
-        }
+        let id = |name: &str| {
+            let id = claims.subject(name).map_err(unreadable)?;
+            if id == ANY || id.len() > SUBJECT_BYTES_MAX || id.contains(char::is_control) {
+                return Err(format!("its claim {name:?} cannot be an id"));
+            }
+            Ok(id)
+        };
+        let identity = (
+            id(subject_claim)?,
+            described_agent(config.agent_claims.as_ref(), id)?,
+        );
 
         let left = Duration::from_secs_f64(left_s.clamp(0.0, LIFETIME_MAX.as_secs_f64()));
-        Ok((subject, left))
+        Ok((identity, left))
     }
+}
+
+fn described_agent(
+    names: Option<&AgentClaims>,
+    read: impl Fn(&str) -> Result<String, String>,
+) -> Result<v1::Agent, String> {
+    let Some(names) = names else {
+        return Ok(v1::Agent::default());
+    };
+    let value = |name: &Option<String>| name.as_deref().map_or(Ok(String::new()), &read);
+
+    let deployment = v1::Deployment {
+        repository: value(&names.repository)?,
+        revision: value(&names.revision)?,
+        ..Default::default()
+    };
+    Ok(v1::Agent {
+        spiffe_id: value(&names.workload)?,
+        instance_id: value(&names.instance)?,
+        deployment: Some(deployment).filter(|it| *it != v1::Deployment::default()),
+        ..Default::default()
+    })
 }
 
 impl ClaimsTables {
@@ -167,10 +197,10 @@ impl ClaimsTables {
             };
 
             match admitted {
-                Ok((subject, left)) => {
+                Ok((identity, left)) => {
                     let now = Instant::now();
-                    let suffix = suffix(template, &subject)?;
-                    let caller = template.for_identity(subject, suffix, now + left);
+                    let suffix = suffix(template, &identity.0)?;
+                    let caller = template.for_identity(identity, suffix, now + left);
                     self.remember(digest, &caller, now + left.min(VERIFIED_FOR));
                     return Ok(Some(caller));
                 }

@@ -13,7 +13,10 @@ use proofline_proto::{
 
 use crate::{
     config::IdentityConfig,
-    protocol::response::{ApiError, ErrorCode},
+    protocol::{
+        request::Workload,
+        response::{ApiError, ErrorCode},
+    },
 };
 
 /// Verifies tokens against the configured issuers.
@@ -55,8 +58,7 @@ impl TokenVerifier {
             .map(Self)
     }
 
-    /// Returns the credential that a workload token shows.
-    pub(crate) async fn workload(&self, token: &str) -> Result<v1::Credential, ApiError> {
+    pub(crate) async fn workload(&self, token: &str) -> Result<Workload, ApiError> {
         let (issuer, claims) = self.check(token, "workload_token").await?;
         let is_spiffe = issuer.verifier.is_spiffe();
 
@@ -83,8 +85,9 @@ impl TokenVerifier {
             .flatten()
             .flat_map(|text| text.split_whitespace());
 
-        Ok(v1::Credential {
-            credential_id: own_id.or(claims.text("sub")).unwrap_or_default().to_owned(),
+        let subject = claims.text("sub").unwrap_or_default();
+        let credential = v1::Credential {
+            credential_id: own_id.unwrap_or(subject).to_owned(),
             kind: kind.into(),
             issuer: issuer.config.issuer.clone(),
             audience: issuer.config.audience.clone(),
@@ -93,6 +96,10 @@ impl TokenVerifier {
             not_after_unix_ns: claims.time("exp").map_or(0, nanoseconds),
             confirmation_sha256: thumbprint.unwrap_or_default(),
             ..Default::default()
+        };
+        Ok(Workload {
+            credential,
+            subject: subject.to_owned(),
         })
     }
 

@@ -2,7 +2,8 @@
 //! its outcome afterwards.
 //!
 //! Invariant: the response to a pre-call hook denies the call, has the agent ask its user, or is
-//! empty. An explicit allow would skip the agent's own permission prompt.
+//! empty. An explicit allow would skip the agent's own permission prompt. A shell call's ticket is in a
+//! header, and only for a guard that asks, because older guards print the body to the agent.
 
 mod after_call;
 mod background;
@@ -22,9 +23,10 @@ use axum::{
     body::Body,
     extract::{Path, State},
     http::{HeaderMap, Response, StatusCode, header},
+    response::IntoResponse as _,
     routing::post,
 };
-use proofline_connect::Agent;
+use proofline_connect::{Agent, TICKET_HEADER};
 use serde_json::json;
 
 pub use self::setup::{SetupArguments, setup};
@@ -95,7 +97,11 @@ async fn by_header(
     let authorization = headers
         .get(header::AUTHORIZATION)
         .map(|value| value.to_str().unwrap_or_default());
-    answer(&relay, &agent, authorization, origin, body).await
+    let ticket = match headers.get(TICKET_HEADER) {
+        Some(_) => Ticket::Wanted,
+        None => Ticket::Unwanted,
+    };
+    answer(&relay, &agent, (authorization, origin), ticket, body).await
 }
 
 async fn by_path(
@@ -105,15 +111,22 @@ async fn by_path(
     body: Body,
 ) -> Response<Body> {
     let authorization = format!("Bearer {token}");
-    answer(&relay, &agent, Some(&authorization), origin, body).await
+    let sender = (Some(authorization.as_str()), origin);
+    answer(&relay, &agent, sender, Ticket::Unwanted, body).await
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ticket {
+    Wanted,
+    Unwanted,
 }
 
 /// Answers one hook. Before a call every failure is a denial, also that of authentication.
 async fn answer(
     relay: &Relay,
     agent: &str,
-    authorization: Option<&str>,
-    origin: RequestOrigin,
+    (authorization, origin): (Option<&str>, RequestOrigin),
+    ticket: Ticket,
     body: Body,
 ) -> Response<Body> {
     let Some(agent) = CodingAgent::named(agent) else {
@@ -164,6 +177,9 @@ async fn answer(
         HookPhase::Before => {
             let event = call.hook_event_name.clone();
             let can_ask = agent.asks_its_user(&call);
+            let needs_ticket = ticket == Ticket::Wanted
+                && call.tool_name.as_deref() == Some(Agent::from(agent).shell_tool());
+            let mut ticket = None;
             let authorizing = async {
                 let (caller, tenant) = authenticate().await?;
                 if body.is_cut() {
@@ -183,6 +199,9 @@ async fn answer(
                 }
 
                 let answer = before_call::authorize(agent, call, &caller, &tenant).await?;
+                if needs_ticket {
+                    ticket = tenant.shell_tokens.ticket(&answer, &caller)?;
+                }
                 Ok(match self_test {
                     Some(self_test) => self_test.answer(answer),
                     None => answer,
@@ -190,7 +209,10 @@ async fn answer(
             };
 
             match authorizing.await {
-                Ok(answer) if answer.go => response(StatusCode::OK, &json!({})),
+                Ok(answer) if answer.go => {
+                    let header = ticket.map(|ticket| [(TICKET_HEADER, ticket)]);
+                    (header, response(StatusCode::OK, &json!({}))).into_response()
+                }
                 Ok(answer) if answer.awaits_confirmation && can_ask => {
                     let question = CodingAgent::question(&event, &denial_message(&answer));
                     response(StatusCode::OK, &question)

@@ -17,13 +17,13 @@ use serde_json::json;
 use crate::{authorization::ProofSubject, recording::envelope::read_report};
 use crate::{
     identity::caller::RequestOrigin,
-    ingress::{Relay, devices, issuers},
+    ingress::{Relay, credential, devices, issuers, review},
     policy::containment::watch,
     protocol::{
         report_body::ReportBody,
         request::{
             AuthorizationRequest, EventReport, OutcomeReport, TokenRecipient, check_value_count,
-            read,
+            is_model_name, read,
         },
         response::{ApiError, response as answer},
     },
@@ -38,13 +38,14 @@ const NDJSON: &str = "application/x-ndjson";
 type RelayState = State<Arc<Relay>>;
 
 /// Returns each path with its handler.
-pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 13] {
+pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 16] {
     [
         ("/v1/ask", post(authorize)),
         ("/v1/ask/{id}", get(wait_for_approval)),
         ("/v1/ask/{id}/outcome", post(report)),
         ("/v1/ask/{id}/proof", proof(ProofSubject::Intent)),
         ("/v1/ask/{id}/outcome/proof", proof(ProofSubject::Outcome)),
+        ("/v1/credential", post(credential::exchange)),
         ("/v1/events", post(record)),
         ("/v1/events/{id}/proof", proof(ProofSubject::Event)),
         ("/v1/sign-in", post(sign_in)),
@@ -56,6 +57,8 @@ pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 13] {
             get(issuers::discovery),
         ),
         ("/issuers/{tenant}/jwks.json", get(issuers::keys)),
+        ("/issuers/{tenant}/review", post(review::answer)),
+        ("/issuers/{tenant}/review/{token}", post(review::answer)),
     ]
 }
 
@@ -76,22 +79,20 @@ async fn authorize(
         let mut request: AuthorizationRequest = read(&body)?;
         request.token_recipient = TokenRecipient::Caller;
 
-        // The token is a secret: only the credential that it proves is passed on.
-        let credential = match request.workload_token.take() {
-            Some(_) if request.credential.is_some() => {
-                return Err(ApiError::invalid(
-                    "credential",
-                    "give `credential` or `workload_token`, not both",
-                ));
+        // The token is a secret: only what it proves is passed on.
+        if let Some(token) = request.workload_token.take() {
+            if request.credential.is_some() {
+                let message = "give `credential` or `workload_token`, not both";
+                return Err(ApiError::invalid("credential", message));
             }
-            Some(token) => Some(relay.identities.workload(&token).await?),
-            None => None,
-        };
+            request.workload = Some(Box::new(relay.identities.workload(&token).await?));
+        }
+        if !request.model.as_deref().is_none_or(is_model_name) {
+            let message = "a model's name has 1 to 128 printable ASCII characters, and no blank";
+            return Err(ApiError::invalid("model", message));
+        }
 
-        tenant
-            .authorizer
-            .authorize(request, &caller, credential)
-            .await
+        tenant.authorizer.authorize(request, &caller).await
     };
 
     match authorizing.await {

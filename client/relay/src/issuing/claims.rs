@@ -1,10 +1,13 @@
 //! The claims of an access token, from its call's intent and the ledger's grant.
 
+use std::time::Duration;
+
 use proofline_client::ProposalDecision;
 use proofline_proto::{
     units::SECOND_NS,
     v1::{self, event::Body},
 };
+use proofline_tools::TokenPolicy;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -72,30 +75,45 @@ impl Grant {
         decided: &ProposalDecision,
         maps: &ActiveMaps,
     ) -> Option<Result<Box<Self>, String>> {
-        let request = event.token_request.as_ref()?;
-        let grant = decided.receipt.token.clone().unwrap_or_default();
-
-        let claims = Claims::of(event, request, &grant).filter(|_| grant.is_granted());
-        let Some(claims) = claims else {
-            return Some(Err(grant.refusal().in_words().to_owned()));
+        event.token_request.as_ref()?;
+        let Some(Body::ActionIntent(intent)) = &event.body else {
+            return None;
         };
+        let tool = intent.tool.as_ref()?;
+
+        let policy = maps.tools.token(&tool.server_id, &tool.name);
+        Some(Self::under(policy, event, decided, maps))
+    }
+
+    /// `policy` is what `maps` say of the token that the event has requested.
+    pub(crate) fn under(
+        policy: Option<&TokenPolicy>,
+        event: &v1::Event,
+        decided: &ProposalDecision,
+        maps: &ActiveMaps,
+    ) -> Result<Box<Self>, String> {
+        let request = event.token_request.clone().unwrap_or_default();
+        let grant = decided.receipt.token.clone().unwrap_or_default();
+        let claims = Claims::of(event, &request, &grant).filter(|_| grant.is_granted());
+        let claims = claims.ok_or(grant.refusal().in_words())?;
 
         // Only the maps under which the ledger decided may shape the token.
-        let policy = maps
-            .tools
-            .token(&claims.proofline_server, &claims.proofline_tool);
-        let Some(policy) =
-            policy.filter(|it| it.is_in_log && maps.bundle_digest == request.tool_maps_digest)
-        else {
-            return Some(Err(v1::TokenRefusal::OtherToolMaps.in_words().to_owned()));
-        };
+        let policy = policy
+            .filter(|it| it.is_in_log && maps.bundle_digest == request.tool_maps_digest)
+            .ok_or(v1::TokenRefusal::OtherToolMaps.in_words())?;
 
-        Some(Ok(Box::new(Self {
+        Ok(Box::new(Self {
             index: decided.index,
             further_claims: policy.further_claims(&json!(claims)),
             token_type: policy.token_type.clone(),
             claims,
-        })))
+        }))
+    }
+
+    /// Returns when the token expires, as RFC 3339 writes it.
+    pub(crate) fn expiry(&self) -> String {
+        let time = jiff::Timestamp::UNIX_EPOCH + Duration::from_secs(self.claims.exp);
+        time.to_string()
     }
 
     pub(super) fn recipient(&self) -> TokenRecipient {

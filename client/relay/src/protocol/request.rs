@@ -51,6 +51,11 @@ pub(crate) struct AuthorizationRequest {
     pub(crate) unsaved: UnsavedWork,
     pub(crate) prompt: Option<String>,
     pub(crate) workload_token: Option<String>,
+    /// What `workload_token` has shown, which takes its place.
+    #[serde(skip)]
+    pub(crate) workload: Option<Box<Workload>>,
+    /// The model that wants the call, as the agent names it.
+    pub(crate) model: Option<String>,
     #[serde(default = "timeout_ms", deserialize_with = "whole_number")]
     pub(crate) timeout_ms: u64,
     /// The entry point that sends the request: a hook and a proxy may both see one call.
@@ -70,6 +75,19 @@ pub(crate) struct AuthorizationRequest {
     pub(crate) is_self_test: bool,
     #[serde(skip)]
     pub(crate) token_recipient: TokenRecipient,
+}
+
+/// What a workload token shows.
+#[derive(Clone, Debug)]
+pub(crate) struct Workload {
+    pub(crate) credential: v1::Credential,
+    /// The token's `sub`.
+    pub(crate) subject: String,
+}
+
+/// Returns whether a text can be the name of a model. It enters the log, so it must be no prose.
+pub(crate) fn is_model_name(text: &str) -> bool {
+    (1..=ID_BYTES_MAX).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_graphic())
 }
 
 /// Who gets the access token of an allowed call.

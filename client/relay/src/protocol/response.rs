@@ -245,6 +245,10 @@ impl ApiError {
         )
     }
 
+    pub(crate) fn unknown_ticket() -> Self {
+        Self::new(ErrorCode::UnknownCaller, "the request has no valid ticket")
+    }
+
     pub(crate) fn reused(id: &str) -> Self {
         Self::new(
             ErrorCode::IdReused,

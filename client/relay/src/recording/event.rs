@@ -4,6 +4,7 @@ use proofline_client::{Content, ExceededLimit, exceeded_limit};
 use proofline_ledger::{limits::ID_BYTES_MAX, misformed};
 use proofline_proto::{
     clock,
+    relayed::VERIFIED_AGENT,
     v1::{self, event::Body},
 };
 use proofline_tools::ToolResult;
@@ -42,6 +43,7 @@ pub(crate) fn prepare_intent(
     let event = v1::Event {
         correlation: Some(v1::Correlation {
             protocol: format!("{PROTOCOL}{}", request.via),
+            protocol_version: verification_marker(&bound.attribution),
             ..correlation(caller, id)
         }),
         ..attributed(Body::ActionIntent(intent), bound, tenant)
@@ -59,6 +61,15 @@ fn attributed(body: Body, bound: &BoundSession, tenant: &TenantConfig) -> v1::Ev
         body: Some(body),
         ..Default::default()
     }
+}
+
+/// A request cannot name its agent's workload, instance or deployment, so these come from tokens.
+fn verification_marker(attribution: &v1::Attribution) -> String {
+    let is_described = attribution.agent.as_ref().is_some_and(|it| {
+        !it.spiffe_id.is_empty() || !it.instance_id.is_empty() || it.deployment.is_some()
+    });
+    let marker = is_described.then_some(VERIFIED_AGENT);
+    marker.unwrap_or_default().to_owned()
 }
 
 /// Returns the correlation of an event: the protocol and the caller's request id.
@@ -93,12 +104,20 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
         attribution.credential = None;
         attribution.initiator_verified = false;
     }
+    // A retry may come from another pod.
+    if let Some(agent) = exact.attribution.as_mut().and_then(|it| it.agent.as_mut()) {
+        agent.spiffe_id.clear();
+        agent.instance_id.clear();
+        agent.model_name.clear();
+        agent.deployment = None;
+    }
     // Earlier releases stored fingerprints without one.
     if let Some(v1::event::Body::ActionIntent(intent)) = &mut exact.body {
         intent.outline = None;
     }
     if let Some(correlation) = &mut exact.correlation {
         correlation.tool_maps.clear();
+        correlation.protocol_version.clear();
     }
     if let Some(session) = &mut exact.session {
         session.parent_event_id.clear();
@@ -217,7 +236,10 @@ pub(crate) fn prepare_event(
     let event = v1::Event {
         event_id: uuid::Uuid::now_v7().as_bytes().to_vec(),
         observed_unix_ns: observed(report.observed.as_deref())?,
-        correlation: Some(correlation(caller, id)),
+        correlation: Some(v1::Correlation {
+            protocol_version: verification_marker(&bound.attribution),
+            ..correlation(caller, id)
+        }),
         ..attributed(body, &bound, tenant)
     };
     Ok((event, bound))

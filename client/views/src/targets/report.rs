@@ -65,7 +65,8 @@ pub struct TargetAccess {
 
     /// The URI of the resource.
     pub resource: String,
-    /// False if the target names only an operation, so that no resource was compared.
+    /// False if no resource was compared: the target names only an operation, or a shell call made
+    /// the access.
     pub names_resource: bool,
     /// The kind of access, in lower case.
     pub verb: String,

@@ -12,6 +12,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 from ledger import ALICE, ISSUER, PATIENCE_S, REGISTRARS, RITA, SUITE, Ledger, intent, until
+from okta.models.security_event_token_request_jwt_body import SecurityEventTokenRequestJwtBody
 from standardwebhooks import Webhook, WebhookAsymmetric, WebhookVerificationError
 
 
@@ -114,6 +115,20 @@ def test_suspension_narrows_or_revokes_tokens(ledger, receiver, options):
     assert of_child.subject == {"format": "jwt_id", "iss": "https://other.example", "jti": f"{session}-child"}
     assert [(it.kind, it.members["friendly_name"]) for it in [unknown, key]] == [("credential-change", f"{session}-{n}") for n in [1, 2]]
     ledger.json("replay")
+
+
+@pytest.mark.parametrize("subject", ["simple", "complex"])
+def test_oktas_sdk_reads_whose_session_is_revoked(ledger, receiver, subject):
+    session = f"okta-{subject}"
+    receiver.register(ledger, "stream", "okta", f"--key-id ssf --subject {subject}")
+    ledger.append(intent(session, "read"))
+    ledger.json(f"contain revoke {session} --reason test {RITA}")
+
+    claims = receiver.by_npm(receiver.next("okta"), issuer=ledger.issuer(), audience=ISSUER)
+    events = SecurityEventTokenRequestJwtBody.from_dict(claims).events
+    revoked = events.https__schemas_openid_net_secevent_caep_event_type_session_revoked
+    assert revoked.subject.user == claims["sub_id"].get("user", claims["sub_id"])
+    assert revoked.subject.user["format"] == "iss_sub"
 
 
 def test_stream_verifies_and_signals_resume_first(ledger, receiver):

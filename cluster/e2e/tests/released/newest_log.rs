@@ -7,7 +7,7 @@
 use std::{fs, process::Command};
 
 use proofline_cluster::{Binaries, Plan, PlannedRelay, RelaySettings, Tls};
-use proofline_kit::eventually;
+use proofline_kit::{eventually, expect};
 use serde_json::{Value, json};
 
 use crate::{
@@ -65,11 +65,16 @@ async fn released_programs_work_on_apply_version_6() {
     let mut mixed = Mixed::found(plan, release, None).await;
     let old_relay = add_collector(&mixed, "old-relay").await;
     add_collector(&mixed, "python").await;
+    let token_relay = add_collector(&mixed, "token-relay").await;
     write_history(&mixed).await;
 
     assert_relay_and_approving_work(&mixed, old_relay).await;
     assert_python_collector_works(&mixed);
     assert_queries_work(&mixed);
+
+    // The release shows no row for a shell's request for a token, so the tables now differ.
+    use_shell_token(&mixed, token_relay).await;
+    QUERIES.iter().for_each(|it| drop(run_released(&mixed, it)));
     assert_backup_works(&mixed);
     assert_feed_works(&mixed);
     assert_verifier_works(&mixed);
@@ -130,6 +135,67 @@ async fn write_history(mixed: &Mixed) {
     run_shell(&relay, "work", "cargo test", "allow").await;
 }
 
+/// This process takes the part of Claude Code: it runs the guard's hook, and then the command.
+async fn use_shell_token(mixed: &Mixed, planned: PlannedRelay) {
+    let run = |line: &str| mixed.done(&today("proofline"), line);
+    let (map, key) = (
+        mixed.release.path("shells.toml"),
+        mixed.release.path("token-key.pem"),
+    );
+    fs::write(
+        &map,
+        "[shell_token.k8s]\nagents = ['agent-1']\nread = ['view']",
+    )
+    .unwrap();
+    let (map, key) = (map.display(), key.display());
+
+    run(&format!("access token-key generate {key}"));
+    run(&format!(
+        "access token-key register {key}.jwk --collector token-relay --issuer https://relay.example {REGISTRARS}"
+    ));
+    run(&format!(
+        "rules activate --tools {map} --reason test {REGISTRARS}"
+    ));
+    let config = fs::read_to_string(&planned.config).unwrap();
+    let with_key = config.replace(
+        "\ncontent = ",
+        &format!("\ntoken_key = '{key}'\ncontent = "),
+    );
+    fs::write(&planned.config, with_key).unwrap();
+
+    let (address, token) = (planned.address, planned.token.clone());
+    let _relay = start_relay(mixed, planned, &Binaries::beside_current().unwrap()).await;
+    let shell = |line: &str| {
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-c", line])
+            .env("HOME", mixed.release.path("home"));
+        shell.output().unwrap()
+    };
+
+    let guard = today("proofline-guard");
+    let command = format!("{} credential k8s", guard.display());
+    let hook = |event: &str| {
+        let input = json!({
+            "hook_event_name": event, "session_id": "work", "tool_use_id": "a",
+            "tool_name": "Bash", "tool_input": { "command": command },
+        });
+        let relay = format!("--relay http://{address} --token-file {}", token.display());
+        let line = format!(
+            "echo '{input}' | {} hook claude-code {relay}",
+            guard.display()
+        );
+        expect(&shell(&line), 0, "{}");
+    };
+    let wrapped = format!("true && eval '{command}' && pwd");
+
+    hook("PreToolUse");
+    expect(&shell(&wrapped), 0, "eyJ");
+    expect(&shell(&command), 1, "belongs to no shell call");
+    hook("PostToolUse");
+    expect(&shell(&wrapped), 1, "has ended");
+}
+
 /// Registers a collector, and writes its profile and the files of a relay. It needs the first log.
 async fn add_collector(mixed: &Mixed, name: &str) -> PlannedRelay {
     let settings = RelaySettings {
@@ -184,7 +250,12 @@ async fn finish_a_call(relay: &Relay, session: &str) {
 
 /// Asks for a shell command, asserts its verdict, and returns the index of its entry.
 async fn run_shell(relay: &Relay, session: &str, command: &str, verdict: &str) -> String {
-    let request = json!({ "session": session, "tool": "Bash", "arguments": { "command": command }, "timeout_ms": 30_000 });
+    let mut request = json!({ "session": session, "tool": "Bash", "arguments": { "command": command }, "timeout_ms": 30_000 });
+
+    // The facts of a finding then have a field that the release does not know.
+    if session == "work" {
+        request["model"] = json!("model-1");
+    }
     let answer = relay.post("/v1/ask", &request).await;
     assert_eq!(answer["verdict"], verdict, "{command}: {answer}");
     answer["index"].as_str().unwrap().to_owned()

@@ -318,6 +318,7 @@ async fn in_the_name_of_a_collector(kit: &Kit, identity: &str) -> Vec<Called> {
             "InvalidArgument MALFORMED",
             ingest
                 .check_token(v1::CheckTokenRequest {
+                    token_id: String::new(),
                     collector_id: id(),
                     index: 0,
                 })

@@ -16,7 +16,7 @@ use super::intents::{self, IntentRecord};
 use crate::events::requests::{self, RequestMatch};
 use crate::ids::EntryIndex;
 use crate::model::act;
-use crate::model::event::{TELEMETRY, is_self_test};
+use crate::model::event::{TELEMETRY, is_for_shell_token, is_self_test};
 use crate::state::Ledger;
 use crate::state::intent_cache::StoredIntent;
 use crate::state::requests::RequestRow;
@@ -295,6 +295,11 @@ fn first_of_intent(
         (None, None, Some(call)) => read(call)?.filter(|first| first.decision.is_some()),
         (None, None, None) => None,
     };
+
+    // A shell may ask any number of times, which must not use up the call's reporters.
+    if repeated.is_some() && is_for_shell_token(event, ledger.log.version) {
+        return Ok(first);
+    }
 
     if let Some(first) = first.as_mut().filter(|_| wants_token) {
         let rows = id_row.iter().chain(&content_row);

@@ -1,4 +1,4 @@
-//! Access tokens: the keys that sign them, and whether a retry may get one again.
+//! Access tokens: the keys that sign them, and whether one may still be used.
 
 use proofline_ledger::{EntryIndex, listing};
 use proofline_proto::{
@@ -19,17 +19,22 @@ impl NodeContext {
         caller: &Caller,
         request: CheckTokenRequest,
     ) -> Result<CheckTokenResponse, Status> {
-        self.active_collector(caller, &request.collector_id)?;
+        let collector = self.active_collector(caller, &request.collector_id)?;
 
         // A follower may not have applied a containment that its responder was told is in force.
         self.read_barrier().await?;
 
         let index = EntryIndex(request.index);
-        let checking = self.read_applied(move |state| {
-            listing::check_token(&state.frozen(), &request.collector_id, index)
+        let token_id = request.token_id.clone();
+        let checking = self.read_applied(move |state| match token_id.as_str() {
+            "" => listing::check_token(&state.frozen(), &request.collector_id, index),
+            id => listing::review_token(&state.frozen(), &collector.tenant_id, id),
         });
         let refusal = checking.await?.ok_or_else(|| {
-            let message = format!("entry {index} grants this collector no token");
+            let message = match request.token_id.as_str() {
+                "" => format!("entry {index} grants this collector no token"),
+                _ => "this log grants the tenant no such token".to_owned(),
+            };
             malformed(Reason::Malformed, message)
         })?;
 

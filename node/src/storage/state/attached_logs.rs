@@ -152,7 +152,9 @@ impl AttachedLogs {
             Some(copy) if Some(&copy) == current.as_ref() => None,
             Some(copy) => {
                 let (end, open) = (end.clone(), None);
-                self.lock().logs.insert(log, AttachedLog { copy, end, open })
+                self.lock()
+                    .logs
+                    .insert(log, AttachedLog { copy, end, open })
             }
             None => self.lock().logs.remove(&log),
         };

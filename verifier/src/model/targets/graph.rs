@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use proofline_proofs::LogEntry;
-use proofline_proto::relayed::product_of;
+use proofline_proto::relayed::{SHELL_READ, product_of, requests_shell_token};
 use proofline_proto::v1::{self, ActionVerb, Dimension, TargetKind, Vantage, event::Body};
 
 use super::record::{is_token_id, observed_ns};
@@ -39,6 +39,9 @@ pub(super) struct Call {
     pub(super) tool: String,
     pub(super) resources: Vec<String>,
     pub(super) verb: ActionVerb,
+    /// It is a shell call, which names no resource of a target. Only its token's scope says what it
+    /// may do.
+    pub(super) has_shell_token: bool,
     /// Its verdict, if that denied or held it.
     pub(super) block: Option<v1::Verdict>,
     subjects: Vec<(TargetKind, String)>,
@@ -151,7 +154,11 @@ impl IdentityGraph {
 
     fn add_call(&mut self, entry: &LogEntry, intent: &v1::ActionIntent) {
         let tool = intent.tool.as_ref();
-        let only_reads = tool.is_some_and(|it| it.tier() == v1::RiskTier::Read);
+        let shell_token = entry.event.as_ref().filter(|it| requests_shell_token(it));
+        let only_reads = match shell_token.and_then(|it| it.correlation.as_ref()) {
+            Some(correlation) => correlation.protocol == SHELL_READ,
+            None => tool.is_some_and(|it| it.tier() == v1::RiskTier::Read),
+        };
         let uris = intent.resources.iter().map(|it| it.uri.clone());
         let mut subjects = identities(entry);
         subjects.extend(tool.map(|it| (TargetKind::Server, it.server_id.clone())));
@@ -163,11 +170,12 @@ impl IdentityGraph {
             session: call::session_id(entry).to_owned(),
             tool: call::tool_name(intent).to_owned(),
             resources: uris.filter(|uri| !uri.is_empty()).collect(),
-            verb: if only_reads {
-                ActionVerb::ResourceRead
-            } else {
-                intent.verb()
+            verb: match shell_token {
+                _ if only_reads => ActionVerb::ResourceRead,
+                Some(_) => ActionVerb::CodeExecution,
+                None => intent.verb(),
             },
+            has_shell_token: shell_token.is_some(),
             block: call::is_blocked(entry).then(|| call::verdict(entry)),
             subjects,
         };

@@ -306,8 +306,12 @@ impl Reconciler {
             Some(_) => AccessClass::BeyondCall,
         };
 
+        let is_by_scope = origin.allowed.is_some_and(|it| it.has_shell_token);
         ReconciledAccess {
-            record: record.clone(),
+            record: TargetRecord {
+                names_resource: record.names_resource && !is_by_scope,
+                ..record.clone()
+            },
             class,
             call: origin.allowed.map(|it| it.first_report),
             is_named: origin.is_named,
@@ -349,7 +353,7 @@ impl Reconciler {
         let blocked = last_request.filter(|it| it.block.is_some());
         let is_named = allowed.is_some_and(|call| {
             let names_operations = call.resources.iter().any(|uri| uri.starts_with("api://"));
-            let is_comparable = record.names_resource
+            let is_comparable = (record.names_resource && !call.has_shell_token)
                 || blocked.is_some()
                 || (names_operations && record.issued.is_none());
             call.permits(record.verb)

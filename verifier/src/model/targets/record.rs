@@ -36,7 +36,7 @@ pub struct TargetRecord {
     pub verb: ActionVerb,
     /// How it ended at the target.
     pub status: OutcomeStatus,
-    /// False if the URI names only an operation.
+    /// False if the URI names only an operation. In a reconciled access, also if a shell call made it.
     pub names_resource: bool,
     /// The credential that it created.
     pub issued: Option<Box<v1::Credential>>,

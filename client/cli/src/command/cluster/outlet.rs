@@ -347,6 +347,10 @@ pub(super) async fn run(
         OutletCommand::Key { file, kind } => key(&file, kind),
         OutletCommand::Register(registration) => {
             let (outlet, signing) = registration.into_parts()?;
+            if let Some(Kind::SharedSignals(stream)) = &outlet.kind {
+                errln!("warning: {}", stream_effect(stream.subject_form()));
+            }
+
             let action = Action::RegisterOutlet(v1::RegisterOutlet {
                 outlet: Some(outlet),
             });
@@ -390,6 +394,22 @@ pub(super) async fn run(
                 reason: change.reason,
             });
             submit(action, &change.signing, &connect()?).await
+        }
+    }
+}
+
+/// Says what a stream's receiver will do, which is more than its containments do.
+fn stream_effect(form: v1::SubjectForm) -> &'static str {
+    match form {
+        v1::SubjectForm::Simple => {
+            "each containment of a session, also one by a rule, signs its person out of all \
+             applications at this identity provider. The stream cannot name an agent, an instance \
+             or a tenant, so their containments are not sent"
+        }
+        v1::SubjectForm::Complex | v1::SubjectForm::Unspecified => {
+            "a receiver that does not know agents' sessions signs the person out of all \
+             applications, at each containment of a session. The stream cannot name a person for \
+             the containment of an agent, an instance or a tenant"
         }
     }
 }

@@ -100,8 +100,8 @@ pub(super) async fn unknown_target_warning(
                 )
             } else if target.kind() == v1::TargetKind::AgentInstance {
                 is_new_instance(target, connection).await?.then_some(
-                    "no event has named this instance, so this may stop nobody. Calls through a \
-                     relay name none: contain the agent or its sessions instead\n",
+                    "no event has named this instance, so this may stop nobody. A relay names it \
+                     only with `agent_claims`: contain the agent or its sessions instead\n",
                 )
             } else {
                 None

@@ -15,7 +15,7 @@ const OLDEST_READER: u32 = Feature::RuleBundles.version();
 
 /// The keys that tool maps have gained since, each with the newest apply version of the first
 /// release that parses it. A path is given by its end.
-const LATER_KEYS: [(&[&str], u32); 14] = [
+const LATER_KEYS: [(&[&str], u32); 15] = [
     (&["token"], 4),
     (&["amount", "currency"], 4),
     (&["does", "routine"], 4),
@@ -30,6 +30,7 @@ const LATER_KEYS: [(&[&str], u32); 14] = [
     (&["works_on_main"], 5),
     (&["token", "type"], 5),
     (&["token", "claims"], 5),
+    (&["shell_token"], 6),
 ];
 
 /// Warns of them, and returns whether there are any. Pass only what the activation changes.
@@ -105,6 +106,7 @@ mod tests {
             ("[server.crm.tool.read.token]\ntype = 'JWT'", 5),
             ("[when.edits]\nof = ['changes']", 4),
             ("works_on_main = ['~/notes']", 5),
+            ("[shell_token.k8s]\nread = ['view']", 6),
         ] {
             assert_eq!(map_version(text), version, "{text}");
         }

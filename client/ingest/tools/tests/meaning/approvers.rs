@@ -59,6 +59,7 @@ fn verb_of_a_task_or_subcommand_holds_and_never_denies() {
         vercel project remove shop-site
         koyeb service delete web
         queues delete_queue orders
+        queues topic delete-all
         queues --vhost shop delete_queue orders
         devbox run drop-db
         just db-drop

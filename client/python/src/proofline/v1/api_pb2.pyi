@@ -311,12 +311,14 @@ class ProposeResponse(_message.Message):
     def __init__(self, index: _Optional[int] = ..., verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., session_position: _Optional[int] = ..., rejection: _Optional[_Union[_entry_pb2.RejectionReason, str]] = ..., findings: _Optional[_Iterable[_Union[_entry_pb2.Finding, _Mapping]]] = ..., action_digest: _Optional[bytes] = ..., epoch: _Optional[int] = ..., sequence: _Optional[int] = ..., field: _Optional[str] = ..., duplicate_of: _Optional[int] = ..., token: _Optional[_Union[_entry_pb2.TokenGrant, _Mapping]] = ...) -> None: ...
 
 class CheckTokenRequest(_message.Message):
-    __slots__ = ("collector_id", "index")
+    __slots__ = ("collector_id", "index", "token_id")
     COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_ID_FIELD_NUMBER: _ClassVar[int]
     collector_id: str
     index: int
-    def __init__(self, collector_id: _Optional[str] = ..., index: _Optional[int] = ...) -> None: ...
+    token_id: str
+    def __init__(self, collector_id: _Optional[str] = ..., index: _Optional[int] = ..., token_id: _Optional[str] = ...) -> None: ...
 
 class CheckTokenResponse(_message.Message):
     __slots__ = ("refusal",)

@@ -91,7 +91,8 @@ async fn workload_token_becomes_the_agents_credential() {
             &provider.token(&json!({ "iss": null, "sub": spiffe, "aud": ["other", "proofline"] })),
         )
         .await
-        .unwrap();
+        .unwrap()
+        .credential;
     assert_eq!(
         (found.credential_id.as_str(), found.kind()),
         (spiffe, CredentialKind::WorkloadSvidJwt)
@@ -102,7 +103,8 @@ async fn workload_token_becomes_the_agents_credential() {
             &provider.token(&json!({ "jti": "t-1", "scope": "read write", "act": { "sub": "a" } })),
         )
         .await
-        .unwrap();
+        .unwrap()
+        .credential;
     assert_eq!(
         (
             found.credential_id.as_str(),
@@ -208,7 +210,12 @@ async fn keys_of_an_unreachable_issuer_last_a_day() {
         provider.token(&json!({ "uti": "u-1" })),
     );
     assert_eq!(
-        identities.workload(&token).await.unwrap().credential_id,
+        identities
+            .workload(&token)
+            .await
+            .unwrap()
+            .credential
+            .credential_id,
         "u-1"
     );
     fs::remove_file(provider.directory.path().join("jwks.json")).unwrap();

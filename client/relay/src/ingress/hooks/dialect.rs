@@ -4,7 +4,7 @@ use proofline_connect::Agent;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::protocol::request::ReportedStatus;
+use crate::protocol::request::{ReportedStatus, is_model_name};
 
 /// The modes in which `make coding-agents` shows that Claude Code asks a person at its terminal.
 const ASKING_MODES: [&str; 4] = ["default", "acceptEdits", "plan", "bypassPermissions"];
@@ -47,6 +47,8 @@ pub(super) struct HookInput {
     proofline_unattended: bool,
     #[serde(default)]
     permission_mode: Value,
+    #[serde(default)]
+    model: Value,
     pub(super) prompt: Option<String>,
     /// Who sent the prompt, if Claude Code says so.
     #[serde(default)]
@@ -83,6 +85,12 @@ impl HookInput {
     /// Returns the id of the prompt that the hook belongs to.
     pub(super) fn turn(&self) -> Option<String> {
         self.prompt_id.clone().or_else(|| self.turn_id.clone())
+    }
+
+    /// Returns the model, if the agent names it in a form that the log can take.
+    pub(super) fn model(&self) -> Option<String> {
+        let name = self.model.as_str().filter(|name| is_model_name(name));
+        name.map(str::to_owned)
     }
 
     /// Returns whether the agent says that a person typed the prompt.

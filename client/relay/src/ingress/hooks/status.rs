@@ -69,6 +69,7 @@ pub(super) async fn status(
             .and(caller.agent(None).ok())
             .map(|agent| agent.agent_id),
         has_tool_map: tenant.policy.maps.is_configured(agent.name()),
+        shell_audiences: tenant.shell_tokens.audiences(&caller),
         has_rules,
         observing,
         stores_arguments: tenant.storage.content.stores(ContentKind::Arguments),

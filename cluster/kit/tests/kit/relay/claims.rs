@@ -4,7 +4,8 @@ use std::fs;
 
 use proofline_cluster::{RelaySettings, TENANT};
 use proofline_kit::{Kit, Relay, eventually, inputs::span, prelude::*};
-use proofline_proto::v1::{PrincipalKind, event::Body};
+use proofline_proto::v1::{self, PrincipalKind, event::Body};
+use prost::Message as _;
 use serde_json::{Value, json};
 
 use super::{
@@ -14,6 +15,8 @@ use super::{
 };
 
 const CI: &str = "https://ci.acme.example";
+const CLUSTER: &str = "https://kubernetes.default.svc";
+const ACCOUNT: &str = "system:serviceaccount:shop:billing";
 
 struct Company {
     relay: Relay,
@@ -41,7 +44,11 @@ impl Company {
             "[[caller]]\nname = 'staff'\n{common}\nissuer = '{ISSUER}'\nkind = 'person'\n\
              agents = ['claude-code', 'codex']\nclaims = {{ groups = ['engineering', 'data'] }}\n\
              [[caller]]\nname = 'ci'\n{common}\nissuer = '{CI}'\nagents = ['reviewer']\n\
-             [caller.claims]\nrepository = 'acme/*'\nref_protected = true\n"
+             [caller.claims]\nrepository = 'acme/*'\nref_protected = true\n\
+             [[caller]]\nname = 'pods'\n{common}\nissuer = '{CLUSTER}'\nagents = ['billing']\n\
+             claims = {{ '/kubernetes.io/namespace' = 'shop' }}\n\
+             agent_claims = {{ workload = 'sub', instance = '/kubernetes.io/pod/name', revision = 'ref' }}\n\
+             [[identity]]\nissuer = '{CLUSTER}'\naudience = 'proofline'\nkeys = 'keys.json'\n"
         );
         fs::write(
             &relay.config,
@@ -58,6 +65,12 @@ impl Company {
     fn person(&self, subject: &str) -> String {
         self.provider
             .token(&json!({ "sub": subject, "groups": ["everybody", "data"] }))
+    }
+
+    fn pod(&self, name: &str) -> String {
+        let pod = json!({ "namespace": "shop", "pod": { "name": name } });
+        let claims = json!({ "iss": CLUSTER, "sub": ACCOUNT, "jti": name, "ref": "main", "kubernetes.io": pod });
+        self.provider.token(&claims)
     }
 
     async fn post(&self, token: &str, path: &str, body: &Value) -> (u16, Value) {
@@ -405,4 +418,113 @@ async fn only_a_token_verifies_a_person() {
         company.relay.call("POST", "/v1/events", &claim).await.0,
         403
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_token_verifies_a_workload() {
+    let company = Company::start();
+    let rule = format!(
+        r#"@id("known-workload") @containment("deny") @severity("high")
+        forbid(principal, action in Action::"intent", resource) unless {{
+            context has verified_workload && context.verified_workload == "{ACCOUNT}" &&
+            context has verified_instance && context has verified_revision &&
+            !(context has reported_model && context.reported_model == "retired-1") }};"#
+    );
+    let kit = &company.kit;
+    kit.activate(&[&kit.write("mine.cedar", &rule)]);
+
+    let pod = company.pod("web-1");
+    let ask = async |token: &str, session: &str, members: Value| {
+        let request = with(super::shell_request(session, "ls"), &members);
+        company.post(token, "/v1/ask", &request).await.1
+    };
+    assert_eq!(
+        ask(&pod, "a", json!({ "model": "new-2" })).await["go"],
+        true
+    );
+    let retired = ask(&pod, "a", json!({ "model": "retired-1" })).await;
+    assert_eq!(retired["verdict"], "deny");
+    assert_eq!(
+        ask(&pod, "a", json!({ "model": "a b" })).await["field"],
+        "model"
+    );
+    assert_eq!(
+        ask(&company.pod(""), "a", json!({})).await["error"],
+        "unknown_caller"
+    );
+
+    let typed = json!({ "credential": { "credential_id": ACCOUNT, "kind": "workload_svid_jwt" } });
+    assert_eq!(
+        ask(&company.person("00u1"), "b", typed).await["verdict"],
+        "deny"
+    );
+
+    // The log says whose token a caller has shown.
+    let shown =
+        json!({ "session": "c", "tool": "Glob", "workload_token": pod, "timeout_ms": 30_000 });
+    company.relay.call("POST", "/v1/ask", &shown).await;
+    let mut events = kit.events();
+    let agent = events.pop().unwrap().attribution.unwrap().agent.unwrap();
+    assert_eq!(agent.spiffe_id, ACCOUNT);
+
+    // A released collector may have every field of a verified event, and not its marker.
+    let is_of_pod = |it: &v1::Event| it.session.as_ref().is_some_and(|it| it.session_id == "a");
+    let verified = events.into_iter().find(is_of_pod).unwrap();
+    let changes: [(fn(&mut v1::Event), _); 3] = [
+        (|_| (), v1::Verdict::Allow),
+        (|it| it.correlation = None, v1::Verdict::Deny),
+        (
+            |it| it.attribution.as_mut().unwrap().initiator_verified = false,
+            v1::Verdict::Deny,
+        ),
+    ];
+    let mut gateway = kit.collector("gateway").await;
+    for (number, (change, verdict)) in (0..).zip(changes) {
+        let base = proofline_kit::inputs::run_started(&format!("typed-{number}"));
+        let mut event = v1::Event {
+            attribution: verified.attribution.clone(),
+            correlation: verified.correlation.clone(),
+            body: verified.body.clone(),
+            ..base
+        };
+        change(&mut event);
+
+        let batch = gateway.sign(vec![event.encode_to_vec()]);
+        kit.ingest(0, "gateway").append(batch).await.unwrap();
+        let decision = kit
+            .entries()
+            .into_iter()
+            .filter_map(|it| it.decision)
+            .next_back();
+        assert_eq!(decision.unwrap().verdict(), verdict, "{number}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn containing_an_instance_stops_its_pod_alone() {
+    let company = Company::start();
+    let (first, second) = (company.pod("web-1"), company.pod("web-2"));
+
+    let request = with(
+        super::shell_request("a", "ls"),
+        &json!({ "id": "q", "model": "one" }),
+    );
+    let (_, answer) = company.post(&first, "/v1/ask", &request).await;
+    let retry = with(request, &json!({ "model": "other" }));
+    assert_eq!(
+        company.post(&second, "/v1/ask", &retry).await,
+        (200, answer)
+    );
+
+    let event = company.kit.events().pop().unwrap();
+    let agent = event.attribution.unwrap().agent.unwrap();
+    let instance = format!("{}/web-1", agent.agent_id);
+    let contain = ["contain", "instance", &instance, "--reason", "test"];
+    assert_eq!(
+        company.kit.sign("rita", &contain)["target_warning"],
+        Value::Null
+    );
+
+    assert_eq!(company.shell(&first, "b", "ls").await.1["verdict"], "deny");
+    assert_eq!(company.shell(&second, "c", "ls").await.1["go"], true);
 }

@@ -4,6 +4,7 @@
 mod keys;
 mod proxy;
 mod retries;
+mod shells;
 mod target_logs;
 
 use std::{fs, time::Duration};

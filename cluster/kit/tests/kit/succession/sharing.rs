@@ -225,6 +225,19 @@ async fn hanging_mount_stops_no_verdict_and_no_containment() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn copy_with_a_cut_list_of_files_is_not_finished() {
+    let mut shelf = Shelf::with_a_moved_log().await;
+    let done = shelf.copies().remove(0).join("done");
+    let names = fs::read_to_string(&done).unwrap();
+
+    for kept in [0, names.find('\n').unwrap() + 1] {
+        fs::write(&done, &names[..kept]).unwrap();
+        shelf.kit.restart_ahead(std::time::Duration::ZERO);
+        shelf.until_problem("no intact copy").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn own_copy_stays_until_an_intact_one_is_shared() {
     let shelf = Shelf::with("delete_own_copies = true\nlog_end_due_entries = 20");
     for number in 0..5 {
