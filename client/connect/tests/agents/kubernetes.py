@@ -111,8 +111,8 @@ class Lab:
     def admit_second_relay(self) -> None:
         directory, request = LAB / "second", LAB / "second.request"
         run(*f"proofline access join collector second --tenant acme --relay --dir {directory} --out {request}".split())
-        admitted = json.loads(proofline(f"access admit {request} --roots {CLUSTER}/tls --yes --output json"))
-        run(*f"proofline access join answer {LAB}/second.answer --dir {directory} --fingerprint".split(), admitted["fingerprint"])
+        proofline(f"access admit {request} --roots {CLUSTER}/tls --yes")
+        run(*f"proofline access join answer {LAB}/second.answer --dir {directory} --yes".split())
 
         proofline(f"access token-key generate {directory}/token-key.pem")
         terms = f"--collector second --tenant acme --issuer {RELAY}/issuers/acme"

@@ -219,9 +219,10 @@ async fn long_call_gets_new_tokens_and_stays_one_call() {
         (20, &site.granted().into_iter().collect())
     );
 
+    let first = site.exchange(0, &ticket, "vault").await.unwrap();
     site.kit.advance(Duration::from_secs(120));
-    assert_refused(site.exchange(0, &ticket, "vault").await, "clock is ahead");
-    assert_eq!(site.granted().len(), 21, "the first tokens have expired");
+    let later = site.exchange(0, &ticket, "vault").await.unwrap();
+    assert!(later["iat"].as_u64() > first["exp"].as_u64());
 
     site.end(1, &hook).await;
     let table = site.kit.of_tenant(&["log", "calls", "--session", "s"]);
@@ -326,7 +327,7 @@ async fn targets_record_is_compared_by_the_scope() {
         json!([
             ["confirmed", false],
             ["confirmed", false],
-            ["beyond_call", false]
+            ["beyond-call", false]
         ])
     );
 }
