@@ -181,15 +181,7 @@ impl Demo {
     }
 
     async fn leader(&self) -> Result<usize> {
-        let status = self
-            .admin
-            .client
-            .call(|link| async move {
-                link.control_api()
-                    .cluster_status(v1::ClusterStatusRequest {})
-                    .await
-            })
-            .await?;
+        let status = self.admin.client.send(&v1::ClusterStatusRequest {}).await?;
         self.cluster
             .plan
             .nodes

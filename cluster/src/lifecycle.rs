@@ -272,13 +272,7 @@ pub(crate) async fn status(root: &Path) -> Result<ExitCode> {
         attempt: Duration::from_secs(2),
     };
     let client = Client::connect(&Profile::load(&plan.profile("admin"))?, retry)?;
-    let response = client
-        .call(|link| async move {
-            link.control_api()
-                .cluster_status(v1::ClusterStatusRequest {})
-                .await
-        })
-        .await;
+    let response = client.send(&v1::ClusterStatusRequest {}).await;
     let Ok(status) = response else {
         print_line!(
             "{processes} of {} processes run, and no node answers",

@@ -264,14 +264,10 @@ impl Ledger {
         }
 
         let stored = writes.bytes(Table::Checkpoint, key::SINGLE)?;
-        let published =
-            stored
-                .as_deref()
-                .map_or(Some(0), note_size)
-                .ok_or(StoreFault::Damaged {
-                    table: Table::Checkpoint,
-                    key: Vec::new(),
-                })?;
+        let published = stored
+            .as_deref()
+            .map_or(Some(0), note_size)
+            .ok_or_else(|| Table::Checkpoint.damaged(&[]))?;
         if parsed.size <= published {
             return Err(Refusal::CheckpointNotNewer { published }.into());
         }

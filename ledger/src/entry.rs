@@ -52,10 +52,7 @@ pub fn entries(
 
 /// Returns the fault for a missing or invalid entry row.
 pub(crate) fn damaged(index: EntryIndex) -> StoreFault {
-    StoreFault::Damaged {
-        table: Table::Entries,
-        key: key::entry(index).to_vec(),
-    }
+    Table::Entries.damaged(&key::entry(index))
 }
 
 /// Returns whether a receipt matches this log: the batch's first entries are at the receipt's

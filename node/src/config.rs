@@ -1,7 +1,10 @@
-//! Node configuration: the command line and file as parsed, and the validated `Config`.
+//! Node configuration: the command line, and the validated `Config`.
 //!
 //! Flags override the environment, which overrides the file. Unknown keys in the file are errors.
 //! Secrets are given by path.
+
+mod error;
+mod file;
 
 use std::{
     fs, io,
@@ -13,19 +16,17 @@ use std::{
 
 use clap::Args;
 use ed25519_dalek::{SigningKey, pkcs8::DecodePrivateKey as _};
-use proofline_ledger::{Endpoint, Refusal, check_genesis};
+use proofline_ledger::{Endpoint, check_genesis};
 use proofline_proto::text_file::read_text;
 use proofline_proto::v1::Genesis;
 use prost::Message as _;
-use serde::Deserialize;
-use thiserror::Error;
 
+pub(crate) use self::file::TlsPaths;
+use self::file::{NodeConfigFile, OutletEntry};
+pub use self::{error::ConfigError, file::MemberEntry};
 use crate::storage::log_keys::LogKeyFiles;
 use crate::{
-    checkpoint::{
-        timestamps::{TimestampConfigError, TimestampSettings, TimestampsEntry},
-        witnesses::{Witness, WitnessEntry, WitnessError},
-    },
+    checkpoint::{timestamps::TimestampSettings, witnesses::Witness},
     member::{AddressBook, Member},
     net::tls::TlsFiles,
     outlets::{OutletSettings, PlaintextPolicy},
@@ -62,140 +63,6 @@ pub struct SharedLogs {
     pub directory: PathBuf,
     /// Whether the node deletes its own copy of a log that is there.
     pub deletes_own_copies: bool,
-}
-
-/// The configuration file. Paths are relative to it.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NodeConfigFile {
-    /// The Raft id, from 1. Never reuse it for another node or another disk.
-    node_id: u64,
-    /// The data directory.
-    data_dir: PathBuf,
-    /// The genesis file, the same on every node.
-    genesis: PathBuf,
-    /// The log's private key, the same on every node. A node without the file fetches it from the
-    /// other members.
-    log_key: PathBuf,
-    /// This node's own private key, which cosigns checkpoints.
-    node_key: PathBuf,
-    /// The IP address and port for other nodes.
-    peer_listen: SocketAddr,
-    /// The IP address and port for gRPC clients.
-    client_listen: SocketAddr,
-    /// The IP address and port for tiles, metrics and health checks.
-    tiles_listen: SocketAddr,
-    /// Mutual TLS between nodes. Both TLS tables are required unless the node runs with
-    /// `--insecure-loopback`.
-    #[serde(default)]
-    peer_tls: Option<TlsPaths>,
-    /// Mutual TLS for clients.
-    #[serde(default)]
-    client_tls: Option<TlsPaths>,
-    /// Settings for notifications. See docs/guides/send-notifications.md.
-    #[serde(default)]
-    outlets: OutletEntry,
-    /// How often the leader commits to the state, which verified queries need: 100 to 60,000.
-    /// Default: 1,000.
-    commitment_interval_ms: Option<u64>,
-    /// Witnesses outside the cluster. See docs/operating/timestamps.md#witnesses.
-    #[serde(default)]
-    witnesses: Vec<WitnessEntry>,
-    /// Timestamp authorities (RFC 3161). See docs/operating/timestamps.md.
-    #[serde(default)]
-    timestamps: TimestampsEntry,
-    /// Raft entries between snapshots, of which half stay in the Raft log: 100 to 1,000,000.
-    /// Default: 20,000.
-    snapshot_entries: Option<u64>,
-    /// Raft's heartbeat interval and append timeout, the same on every node: 100 to 1,000. The
-    /// other timeouts between nodes scale with it. See docs/operating/deploy.md#slow-networks.
-    /// Default: 250.
-    raft_heartbeat_ms: Option<u64>,
-    /// Disk space that payloads leave free. Default: a twentieth of the disk, between 1 GiB and 16
-    /// GiB.
-    payload_reserve_mib: Option<u32>,
-    /// A directory that all nodes share, such as NFS or a mounted bucket. The node copies ended logs
-    /// there, and serves them from there. See docs/operating/end-a-log.md#share-ended-logs.
-    shared_logs: Option<PathBuf>,
-    /// Delete this node's copy of a shared log, once it has checked the shared one and a backup
-    /// reaches past that log's end. Default: false.
-    #[serde(default)]
-    delete_own_copies: bool,
-    /// The number of entries from which health says that the log should be ended. Default: 50,000,000,
-    /// which take about 32 GiB.
-    log_end_due_entries: Option<NonZeroU64>,
-    /// Client connections: 16 to 65,536, and at most half of the open files. Default: 2,048.
-    client_connections_max: Option<u64>,
-    /// Every node of the cluster. The first start founds the membership from them. Later, the
-    /// addresses here replace those of a member with the same id and name. Their number also sets
-    /// the election timeout (1.1 to 1.6 s by default), so give a node that joins later the full
-    /// list too.
-    members: Vec<MemberEntry>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct TlsPaths {
-    /// The node's certificate, then the intermediates up to the root (PEM).
-    certificate: PathBuf,
-    /// Its private key (PEM).
-    key: PathBuf,
-    /// One or more root certificates that the other side must chain to (PEM).
-    roots: PathBuf,
-}
-
-impl TlsPaths {
-    pub(crate) fn below(self, base: &Path) -> TlsFiles {
-        TlsFiles {
-            certificate: base.join(self.certificate),
-            key: base.join(self.key),
-            roots: base.join(self.roots),
-        }
-    }
-}
-
-/// The `outlets` table, for containment notifications. Every key has a default.
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct OutletEntry {
-    /// The directory of `<key id>.key.pem`, `<key id>.secret`, `<key id>.url` and
-    /// `<outlet id>.token`, the same on every node.
-    keys: Option<PathBuf>,
-    /// The issuer of security event streams. With it, the node serves
-    /// `/.well-known/ssf-configuration`.
-    issuer: Option<String>,
-    /// Root certificates of receivers, in place of the system's.
-    roots: Option<PathBuf>,
-    /// The first retry delay; the whole schedule scales with it. Default: 5,000.
-    retry_first_ms: Option<u64>,
-    /// How long a stream's message is retried. Default: 259,200 (72 hours).
-    give_up_after_s: Option<u64>,
-    /// The timeout of one attempt. Default: 10,000.
-    timeout_ms: Option<u64>,
-}
-
-/// A member of a new cluster.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct MemberEntry {
-    /// Raft id.
-    pub node_id: u64,
-    /// Its name, as in the SPIFFE id of its peer certificate.
-    pub name: String,
-    /// `host:port` for the other nodes.
-    pub peer_address: String,
-    /// `host:port` for clients.
-    pub client_address: String,
-}
-
-impl From<&MemberEntry> for Member {
-    fn from(entry: &MemberEntry) -> Self {
-        Self {
-            name: entry.name.clone(),
-            peer_address: entry.peer_address.clone(),
-            client_address: entry.client_address.clone(),
-        }
-    }
 }
 
 /// The validated configuration of a node.
@@ -263,92 +130,6 @@ pub enum TransportSecurity {
         peers: TlsFiles,
         /// For clients.
         clients: TlsFiles,
-    },
-}
-
-/// Why a configuration cannot be used.
-#[derive(Debug, Error)]
-pub enum ConfigError {
-    /// Ended logs would be deleted without a copy.
-    #[error("delete_own_copies needs shared_logs, the directory that keeps the ended logs")]
-    DeletionWithoutSharing,
-    /// A file cannot be read.
-    #[error("cannot read {path}: {source}")]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// The I/O error.
-        source: io::Error,
-    },
-    /// The configuration is not valid TOML, or has unknown or missing keys.
-    #[error("{path}: {reason}")]
-    Syntax {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong and where.
-        reason: String,
-    },
-    /// A key file holds no Ed25519 key in PKCS#8 PEM.
-    #[error(
-        "{path} is not an Ed25519 private key (PKCS#8 PEM); `proofline access keys generate` \
-         makes one"
-    )]
-    Key {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The genesis file cannot be decoded.
-    #[error("{path} is not a genesis file")]
-    Genesis {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The genesis is invalid.
-    #[error("{path}: {refusal}")]
-    GenesisRefused {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        refusal: Box<Refusal>,
-    },
-    /// TLS is neither configured nor turned off.
-    #[error(
-        "peer_tls and client_tls are missing: add them, or start with --insecure-loopback for \
-         development on this machine"
-    )]
-    NoTls,
-    /// The issuer is no URL that receivers could look up.
-    #[error("the issuer of outlets must be an https URL without a path or a query: {0:?}")]
-    Issuer(String),
-    /// A duration is zero or too long.
-    #[error("outlets.{0} is zero or too long")]
-    OutletTime(&'static str),
-    /// The commitment interval is out of range.
-    #[error("commitment_interval_ms must be 100 to 60000")]
-    CommitmentInterval,
-    /// A witness is misconfigured.
-    #[error("witnesses: {0}")]
-    Witness(#[from] WitnessError),
-    /// The table `[timestamps]` is invalid.
-    #[error("timestamps: {0}")]
-    Timestamps(#[from] TimestampConfigError),
-    /// The snapshot interval is out of range.
-    #[error("snapshot_entries must be 100 to 1000000")]
-    SnapshotEntries,
-    /// The heartbeat interval is out of range.
-    #[error("raft_heartbeat_ms must be 100 to 1000, and is {0}")]
-    RaftHeartbeat(u64),
-    /// The connection limit is out of range.
-    #[error("client_connections_max must be 16 to 65536")]
-    ClientConnections,
-    /// A key differs from the one in the genesis.
-    #[error(
-        "the {which} key is not the one in the genesis file: use the right key file, or the right \
-         genesis"
-    )]
-    ForeignKey {
-        /// Which one.
-        which: &'static str,
     },
 }
 

@@ -1,9 +1,10 @@
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
 /// The addresses of a cluster member, as stored in the replicated membership.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("{name} ({peer_address})")]
 pub struct Member {
     /// Name of the node, as in its certificate.
     pub name: String,
@@ -11,12 +12,6 @@ pub struct Member {
     pub peer_address: String,
     /// `host:port` of its client listener, given to clients that are redirected.
     pub client_address: String,
-}
-
-impl fmt::Display for Member {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} ({})", self.name, self.peer_address)
-    }
 }
 
 /// The members of this node's configuration. Their addresses replace those of the replicated

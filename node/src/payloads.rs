@@ -27,7 +27,10 @@ mod transfer;
 mod vault;
 mod writer;
 
-use std::{io, path::PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use proofline_ledger::StoreFault;
 use thiserror::Error;
@@ -93,6 +96,15 @@ pub enum VaultError {
 }
 
 impl VaultError {
+    /// Returns the conversion of an I/O error of an action on `path`.
+    pub(crate) fn file(action: &'static str, path: &Path) -> impl Fn(io::Error) -> Self + Copy {
+        move |source| Self::File {
+            action,
+            path: path.to_owned(),
+            source,
+        }
+    }
+
     /// Ends the node. [`Self::Stopped`] is only a consequence, and must not hide the cause that the
     /// store's thread is about to report.
     pub(crate) fn report(&self, failures: &FailureReporter) {

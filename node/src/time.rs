@@ -5,10 +5,11 @@
 //! set back, or the step is accepted. Monotonic time includes the time in which the machine slept.
 
 use std::{
-    sync::{LazyLock, Mutex, MutexGuard, PoisonError},
+    sync::LazyLock,
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use proofline_proto::clock;
 use rustix::time::{ClockId, clock_gettime};
 use rustls_pki_types::UnixTime;
@@ -158,7 +159,7 @@ fn filtered_ns() -> i128 {
 }
 
 fn filter() -> MutexGuard<'static, StepFilter> {
-    FILTER.lock().unwrap_or_else(PoisonError::into_inner)
+    FILTER.lock()
 }
 
 fn boot_ns() -> i128 {

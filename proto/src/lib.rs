@@ -19,6 +19,7 @@ pub mod cut;
 pub mod device;
 #[doc(hidden)]
 pub mod durable;
+mod event;
 pub mod feature;
 pub mod fields;
 #[doc(hidden)]

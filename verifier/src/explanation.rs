@@ -287,9 +287,8 @@ fn credential(events: &[EventEntry<'_>], action: EventEntry<'_>) -> Option<Chain
     let credential_of = |candidate: &EventEntry<'_>| {
         candidate
             .event
-            .attribution
-            .as_ref()
-            .and_then(|attribution| attribution.credential.clone())
+            .credential()
+            .cloned()
             .filter(|credential| !credential.credential_id.is_empty())
     };
 

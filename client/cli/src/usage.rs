@@ -7,6 +7,7 @@ use clap::{
     builder::StyledStr,
     error::{ContextKind, ContextValue},
 };
+use itertools::Itertools as _;
 
 use crate::{arguments::OutputFormat, command, exit::Exit, output::print_error};
 
@@ -101,11 +102,7 @@ fn in_one_line(text: &str) -> String {
         .strip_prefix("error: ")
         .unwrap_or("a subcommand is missing");
     let paragraph = said.split("\n\n").next().unwrap_or(said);
-    paragraph
-        .lines()
-        .map(str::trim)
-        .collect::<Vec<_>>()
-        .join(" ")
+    paragraph.lines().map(str::trim).join(" ")
 }
 
 #[cfg(test)]

@@ -19,19 +19,13 @@ use crate::{
 /// What the log records as the purpose of a read, unless the user gives one.
 pub(crate) const PURPOSE: &str = "console";
 
+#[derive(derive_more::Deref)]
 pub(crate) struct ConsoleState {
+    #[deref]
     options: ConsoleOptions,
     index: Index,
     /// Set in a shared console that has a signing page.
     pub(crate) passkeys: Option<PasskeySigning>,
-}
-
-impl std::ops::Deref for ConsoleState {
-    type Target = ConsoleOptions;
-
-    fn deref(&self) -> &ConsoleOptions {
-        &self.options
-    }
 }
 
 impl ConsoleState {

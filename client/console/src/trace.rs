@@ -144,16 +144,8 @@ pub(crate) fn walk_line(command: CommandLine, query: &QueryParams) -> CommandLin
 }
 
 /// The result of a page's lineage query.
-#[derive(Default)]
+#[derive(Default, derive_more::Deref)]
 pub(crate) struct LineageTrace(LiveLineage);
-
-impl std::ops::Deref for LineageTrace {
-    type Target = LiveLineage;
-
-    fn deref(&self) -> &LiveLineage {
-        &self.0
-    }
-}
 
 impl<S: Screen> View<S> {
     /// Runs a lineage query, and shows each page once it is verified.

@@ -2,7 +2,6 @@
 //! while a browser watches.
 
 use std::{
-    ops::Deref,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
@@ -69,19 +68,13 @@ pub(crate) trait Screen: Default + Send + 'static {
 }
 
 /// The side of a view that loads its data.
+#[derive(derive_more::Deref)]
 pub(crate) struct View<S> {
+    #[deref]
     visit: RequestContext,
     screen: Arc<Mutex<S>>,
     status: watch::Sender<ViewStatus>,
     watchers: watch::Receiver<usize>,
-}
-
-impl<S> Deref for View<S> {
-    type Target = RequestContext;
-
-    fn deref(&self) -> &RequestContext {
-        &self.visit
-    }
 }
 
 impl<S: Screen> View<S> {

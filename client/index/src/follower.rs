@@ -11,7 +11,6 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use proofline_client::Link;
 use proofline_proto::{Reason, logs, v1};
 use proofline_verifier::{Checkpoint, LogHash, TreeHead, TreeSize, parse_path, verify_consistency};
 use proofline_views::{Connection, error};
@@ -337,12 +336,8 @@ impl Follower {
 }
 
 async fn readable_feeds(connection: &Connection) -> Result<BTreeSet<Feed>> {
-    let call = |link: Link| async move {
-        link.browse_api()
-            .get_own_roles(v1::GetOwnRolesRequest {})
-            .await
-    };
-    let grants = connection.client.call(call).await?.grants;
+    let request = v1::GetOwnRolesRequest {};
+    let grants = connection.client.send(&request).await?.grants;
 
     let reads = |grant: &&v1::RoleGrant| {
         !matches!(
@@ -393,11 +388,10 @@ async fn is_prefix(head: &Head, trusted: &TrustedLogs, connection: &Connection) 
         first_size: head.size,
         second_size: now.size.0,
     };
-    let call = |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
     let path = match connection
         .client
         .of_log(log)
-        .call(call)
+        .send(&request)
         .await
         .map_err(anyhow::Error::from)
     {

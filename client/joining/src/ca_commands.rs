@@ -3,13 +3,10 @@
 
 mod renewal;
 
-use std::{
-    fmt,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use proofline_client::{Client, IfExists, write_file};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -49,14 +46,8 @@ pub enum CaCommand {
         /// Days that the certificates are valid
         #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=825))]
         days: u32,
-        #[arg(
-            long,
-            env = "PROOFLINE_ROOTS",
-            default_value = "roots",
-            value_name = "DIR",
-            help = "Directory of the root keys"
-        )]
-        roots: PathBuf,
+        #[command(flatten)]
+        roots: RootsArgument,
     },
     /// Renew the certificates that expire soon; their holders fetch the new ones from the cluster.
     /// Fails if it cannot renew a node. Needs a profile whose certificate has the role operator
@@ -80,28 +71,16 @@ pub enum CaCommand {
         /// Days that the new certificates are valid
         #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=825))]
         days: u32,
-        #[arg(
-            long,
-            env = "PROOFLINE_ROOTS",
-            default_value = "roots",
-            value_name = "DIR",
-            help = "Directory of the root keys"
-        )]
-        roots: PathBuf,
+        #[command(flatten)]
+        roots: RootsArgument,
     },
     /// Stop renewing a holder's certificates; `proofline access remove --roots` does this too
     #[command(after_help = "Example:\n  proofline ca remove bob")]
     Remove {
         /// Name or SPIFFE id
         name: String,
-        #[arg(
-            long,
-            env = "PROOFLINE_ROOTS",
-            default_value = "roots",
-            value_name = "DIR",
-            help = "Directory of the root keys"
-        )]
-        roots: PathBuf,
+        #[command(flatten)]
+        roots: RootsArgument,
     },
     /// After the loss of a majority: replace the root for calls between nodes, and certify only the
     /// survivor under it
@@ -118,36 +97,38 @@ pub enum CaCommand {
         /// Days that its certificate is valid
         #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=825))]
         days: u32,
-        #[arg(
-            long,
-            env = "PROOFLINE_ROOTS",
-            default_value = "roots",
-            value_name = "DIR",
-            help = "Directory of the root keys"
-        )]
-        roots: PathBuf,
+        #[command(flatten)]
+        roots: RootsArgument,
     },
     /// List the certificates, and when they expire
     #[command(after_help = "Example:\n  proofline ca list")]
     List {
-        #[arg(
-            long,
-            env = "PROOFLINE_ROOTS",
-            default_value = "roots",
-            value_name = "DIR",
-            help = "Directory of the root keys"
-        )]
-        roots: PathBuf,
+        #[command(flatten)]
+        roots: RootsArgument,
     },
 }
 
+#[derive(Debug, Args)]
+pub struct RootsArgument {
+    /// Directory of the root keys
+    #[arg(
+        long,
+        env = "PROOFLINE_ROOTS",
+        default_value = "roots",
+        value_name = "DIR"
+    )]
+    roots: PathBuf,
+}
+
 /// One step that a command completed: a line of its output.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize, JsonSchema, derive_more::Display)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum CaStep {
     /// The root keys were created.
+    #[display("the root keys of {domain} are in {directory}")]
     RootsCreated { domain: String, directory: String },
     /// A request got its certificates.
+    #[display("{request}  {name}, {summary}, fingerprint {fingerprint}")]
     Signed {
         request: String,
         name: String,
@@ -155,57 +136,29 @@ pub enum CaStep {
         fingerprint: String,
     },
     /// A certificate was renewed.
+    #[display("renewed  {spiffe_id}")]
     Renewed { spiffe_id: String },
     /// A node received the renewed certificates, and stored this many.
+    #[display("{endpoint}: took {stored}")]
     Published { endpoint: String, stored: String },
     /// A node did not receive them.
+    #[display("{endpoint}: {error}")]
     NotPublished { endpoint: String, error: String },
     /// A file was written.
+    #[display("wrote {file}")]
     Written { file: String },
     /// A certificate that was issued earlier.
+    #[display("{days_left:>4} days left  {spiffe_id}")]
     Certificate { spiffe_id: String, days_left: i64 },
     /// A certificate that is no longer renewed.
+    #[display("{days_left:>4} days left  {spiffe_id}, removed: it is not renewed")]
     Removed { spiffe_id: String, days_left: i64 },
     /// The certificate of the caller's profile was replaced.
+    #[display("installed the certificate of this profile")]
     Installed,
     /// What the user should do next.
+    #[display("next: {instruction}")]
     Next { instruction: String },
-}
-
-impl fmt::Display for CaStep {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::RootsCreated { domain, directory } => {
-                write!(out, "the root keys of {domain} are in {directory}")
-            }
-            Self::Signed {
-                request,
-                name,
-                summary,
-                fingerprint,
-            } => write!(
-                out,
-                "{request}  {name}, {summary}, fingerprint {fingerprint}"
-            ),
-            Self::Renewed { spiffe_id } => write!(out, "renewed  {spiffe_id}"),
-            Self::Published { endpoint, stored } => write!(out, "{endpoint}: took {stored}"),
-            Self::NotPublished { endpoint, error } => write!(out, "{endpoint}: {error}"),
-            Self::Written { file } => write!(out, "wrote {file}"),
-            Self::Certificate {
-                spiffe_id,
-                days_left,
-            } => write!(out, "{days_left:>4} days left  {spiffe_id}"),
-            Self::Removed {
-                spiffe_id,
-                days_left,
-            } => write!(
-                out,
-                "{days_left:>4} days left  {spiffe_id}, removed: it is not renewed"
-            ),
-            Self::Installed => write!(out, "installed the certificate of this profile"),
-            Self::Next { instruction } => write!(out, "next: {instruction}"),
-        }
-    }
 }
 
 impl CaCommand {
@@ -348,7 +301,7 @@ fn new_peer_root(
     survivor: &str,
     out: &Path,
     days: u32,
-    roots: &Path,
+    roots: &RootsArgument,
     mut report: impl FnMut(CaStep),
 ) -> Result<()> {
     let mut store = open(roots)?;
@@ -379,6 +332,6 @@ fn new_peer_root(
     Ok(())
 }
 
-fn open(roots: &Path) -> Result<RootStore> {
+fn open(RootsArgument { roots }: &RootsArgument) -> Result<RootStore> {
     RootStore::open(roots, || Ok(passphrase("the roots")?.to_string()))
 }

@@ -15,7 +15,7 @@ mod response;
 mod root_store;
 
 pub use authority::{Authority, CertificateUsage, IssuedCertificate, Validity, write_private};
-pub use ca_commands::{CaCommand, CaStep};
+pub use ca_commands::{CaCommand, CaStep, RootsArgument};
 pub use external_tls::{ExternalTls, TlsDirectory};
 pub use fingerprint::Fingerprint;
 pub use passphrase::{new_passphrase, passphrase, read_key};

@@ -16,7 +16,7 @@ pub(crate) mod tls_files;
 pub(crate) mod transport;
 
 pub use certificate::{OwnCertificate, RenewalError};
-pub use client::{Client, Link, LogChannel, LogMetadata};
+pub use client::{Client, Link, LogChannel, LogMetadata, RpcRequest};
 pub use coalescing::CoalescingStream;
 pub use fault::Fault;
 pub use followed_policy::FollowedPolicy;

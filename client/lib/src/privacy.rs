@@ -84,17 +84,12 @@ pub struct Privacy {
     cache: Arc<Mutex<Cache>>,
 }
 
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("Cache {{ .. }}")]
 struct Cache {
     pseudonym_keys: HashMap<String, Arc<[PseudonymKey]>>,
     digest_keys: HashMap<String, [u8; 32]>,
     bindings: BindingCache,
-}
-
-impl std::fmt::Debug for Cache {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.debug_struct("Cache").finish_non_exhaustive()
-    }
 }
 
 impl Privacy {

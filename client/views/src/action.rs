@@ -1,7 +1,6 @@
 //! Actions: what an agent attempted, the ledger's verdict, and the reported outcome.
 
 use anyhow::Result;
-use proofline_client::Link;
 use proofline_proto::v1::{self, event::Body};
 pub use proofline_verifier::model::call::{event_body, is_blocked};
 use proofline_verifier::{
@@ -136,11 +135,7 @@ pub async fn unresolved(
     };
 
     loop {
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.control_api().list_unresolved(request).await }
-        };
-        let page = connection.client.call(call).await?;
+        let page = connection.client.send(&request).await?;
 
         list.intents.extend(Proto::all(page.intents));
         list.has_more = page.next_after != 0;
@@ -168,15 +163,13 @@ pub async fn open_calls(
     tenant: &str,
     connection: &Connection,
 ) -> Result<OpenCalls> {
-    let request = &v1::ListUnresolvedRequest {
+    let request = v1::ListUnresolvedRequest {
         tenant_id: tenant.to_owned(),
         containment_id,
         page_size: PAGE_SIZE,
         ..Default::default()
     };
-    let call =
-        |link: Link| async move { link.control_api().list_unresolved(request.clone()).await };
-    let page = connection.client.call(call).await?;
+    let page = connection.client.send(&request).await?;
 
     let complete = page
         .is_whole

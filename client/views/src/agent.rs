@@ -1,7 +1,6 @@
 //! Agents: those that are registered, and those that only events name.
 
 use anyhow::Result;
-use proofline_client::Link;
 use proofline_proto::v1;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -40,18 +39,15 @@ pub async fn list(
     connection: &Connection,
 ) -> Result<WithBasis<AgentList>> {
     let state = state.unwrap_or(v1::AgentState::Unspecified).into();
-    let call = |link: Link, after_agent_id| {
-        let request = v1::ListAgentsRequest {
-            tenant_id: tenant.to_owned(),
-            state,
-            after_agent_id,
-            page_size: PAGE_SIZE,
-        };
-        async move { link.control_api().list_agents(request).await }
+    let request = |after_agent_id| v1::ListAgentsRequest {
+        tenant_id: tenant.to_owned(),
+        state,
+        after_agent_id,
+        page_size: PAGE_SIZE,
     };
 
     let summaries = connection
-        .all_pages(call, |page| (page.agents, page.next_after))
+        .all_pages(request, |page| (page.agents, page.next_after))
         .await?;
     Ok(connection.reported(AgentList {
         agents: summaries.into_iter().map(Proto).map(Agent).collect(),

@@ -8,7 +8,7 @@ mod targets;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use proofline_client::{Link, SessionName};
+use proofline_client::SessionName;
 use proofline_proto::v1::{self, Verdict, command::Action};
 pub use proofline_verifier::model::{ApprovalState, StaleReason};
 use proofline_verifier::{EntryIndex, LogEntry};
@@ -81,10 +81,9 @@ async fn list_after(
     listing: Listing,
     connection: &Connection,
 ) -> Result<WithBasis<ApprovalList>> {
-    let call =
-        |link, after: u64| list_page(link, tenant, listing, after.max(intent_index), PAGE_SIZE);
+    let request = |after: u64| page_request(tenant, listing, after.max(intent_index), PAGE_SIZE);
     let mut requests = connection
-        .all_pages(call, |page| (page.approvals, page.next_after))
+        .all_pages(request, |page| (page.approvals, page.next_after))
         .await?;
 
     for request in &mut requests {
@@ -108,7 +107,7 @@ pub async fn find(
 ) -> Result<WithBasis<Option<Approval>>> {
     let page = connection
         .client
-        .call(|link| list_page(link, tenant, listing, intent.saturating_sub(1), 1))
+        .send(&page_request(tenant, listing, intent.saturating_sub(1), 1))
         .await?;
     let mut request = page
         .approvals
@@ -150,20 +149,18 @@ async fn fill_signers(request: &mut v1::Approval, connection: &Connection) {
         .await;
 }
 
-async fn list_page(
-    link: Link,
+fn page_request(
     tenant: &str,
     listing: Listing,
     after_intent_index: u64,
     page_size: u32,
-) -> Result<tonic::Response<v1::ListApprovalsResponse>, tonic::Status> {
-    let request = v1::ListApprovalsRequest {
+) -> v1::ListApprovalsRequest {
+    v1::ListApprovalsRequest {
         tenant_id: tenant.to_owned(),
         answered: listing == Listing::All,
         page_size,
         after_intent_index,
-    };
-    link.control_api().list_approvals(request).await
+    }
 }
 
 impl Approval {

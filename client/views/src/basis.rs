@@ -1,7 +1,5 @@
 //! What a value rests on: a proof, or the report of one node.
 
-use std::ops::{Deref, DerefMut};
-
 use anyhow::{Context as _, Result};
 use proofline_proto::logs;
 
@@ -18,8 +16,10 @@ pub enum Basis {
 }
 
 /// A value and its basis.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, derive_more::Deref, derive_more::DerefMut)]
 pub struct WithBasis<T> {
+    #[deref]
+    #[deref_mut]
     pub value: T,
     pub basis: Basis,
 }
@@ -52,20 +52,6 @@ impl<T> WithBasis<T> {
             value: derive(self.value),
             basis: self.basis,
         }
-    }
-}
-
-impl<T> Deref for WithBasis<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.value
-    }
-}
-
-impl<T> DerefMut for WithBasis<T> {
-    fn deref_mut(&mut self) -> &mut T {
-        &mut self.value
     }
 }
 

@@ -238,7 +238,7 @@ async fn read_served_logs(
 
         let walk = lineage::walk_of(query);
         let traced = lineage::trace(walk, window.purpose.clone(), connection, |page| {
-            page.verified.found.iter().for_each(|it| each(&it.entry));
+            page.verified.entries().for_each(&mut each);
             Ok(())
         });
         match Box::pin(traced).await {

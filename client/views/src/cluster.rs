@@ -11,7 +11,6 @@ use std::{
 };
 
 use anyhow::Result;
-use proofline_client::Link;
 use proofline_ledger::limits::{APPLY_VERSION, APPLY_VERSION_FINAL};
 use proofline_proto::{logs as log_numbers, v1};
 use proofline_verifier::escape;
@@ -58,16 +57,12 @@ pub struct ClusterStatus {
 
 /// Fetches the status, a second time if only that can show whether nodes have diverged.
 pub async fn status(connection: &Connection) -> Result<WithBasis<ClusterStatus>> {
-    let call = |link: Link| async move {
-        link.control_api()
-            .cluster_status(v1::ClusterStatusRequest {})
-            .await
-    };
-    let mut status = connection.client.call(call).await?;
+    let request = v1::ClusterStatusRequest {};
+    let mut status = connection.client.send(&request).await?;
     let mut earlier = Vec::new();
     if Divergence::needs_recheck(&status.nodes) {
         tokio::time::sleep(RECHECK_AFTER).await;
-        let later = connection.client.call(call).await?;
+        let later = connection.client.send(&request).await?;
         earlier = std::mem::replace(&mut status, later).nodes;
     }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use proofline_client::Link;
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::LogEntry;
 use schemars::JsonSchema;
@@ -32,16 +31,13 @@ pub async fn list(
     connection: &Connection,
 ) -> Result<WithBasis<CollectorList>> {
     let tenant = tenant.unwrap_or_default();
-    let call = |link: Link, after_collector_id| {
-        let request = v1::ListCollectorsRequest {
-            after_collector_id,
-            page_size: PAGE_SIZE,
-            tenant_id: tenant.to_owned(),
-        };
-        async move { link.control_api().list_collectors(request).await }
+    let request = |after_collector_id| v1::ListCollectorsRequest {
+        after_collector_id,
+        page_size: PAGE_SIZE,
+        tenant_id: tenant.to_owned(),
     };
     let mut summaries = connection
-        .all_pages(call, |page| (page.collectors, page.next_after))
+        .all_pages(request, |page| (page.collectors, page.next_after))
         .await?;
 
     // A node of an earlier release ignores the tenant.
@@ -154,14 +150,11 @@ pub struct LaneHead {
 
 /// Fetches the head of a lane. Only the collector itself may call this.
 pub async fn head(id: &str, lane: u32, connection: &Connection) -> Result<WithBasis<LaneHead>> {
-    let call = |link: Link| {
-        let request = v1::GetCollectorHeadRequest {
-            collector_id: id.to_owned(),
-            lane,
-        };
-        async move { link.ingest_api().get_collector_head(request).await }
+    let request = v1::GetCollectorHeadRequest {
+        collector_id: id.to_owned(),
+        lane,
     };
-    let head = connection.client.call(call).await?;
+    let head = connection.client.send(&request).await?;
 
     let state = match (head.epoch, head.closed) {
         (0, _) => "never opened",

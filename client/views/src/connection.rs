@@ -11,14 +11,13 @@ use std::{
 };
 
 use anyhow::Result;
+
 use proofline_client::{
-    CallError, Client, Comparison, FollowedPolicy, HeldCheckpoints, HeldError, Link, Profile,
-    RetryPolicy, SlowCall, TenantKeys,
+    CallError, Client, Comparison, FollowedPolicy, HeldCheckpoints, HeldError, Profile,
+    RetryPolicy, SlowCall, TenantKeys, connection::RpcRequest,
 };
 use proofline_proto::{clock, logs, v1};
 use proofline_verifier::{Checkpoint, EndedLog, Policy, VerifiedCheckpoint, escape};
-
-use tonic::{Response, Status};
 
 use self::last_node::LastNodeCache;
 
@@ -243,21 +242,16 @@ impl Connection {
 
     /// Reads all pages of a list. `take` splits a response into its rows and the cursor of the next
     /// page.
-    pub(crate) async fn all_pages<P, T, A, F, Fut>(
+    pub(crate) async fn all_pages<R: RpcRequest, T, A: Default + PartialEq>(
         &self,
-        call: F,
-        take: impl Fn(P) -> (Vec<T>, A),
-    ) -> Result<Vec<T>, CallError>
-    where
-        A: Clone + Default + PartialEq,
-        F: Fn(Link, A) -> Fut,
-        Fut: Future<Output = Result<Response<P>, Status>>,
-    {
+        request: impl Fn(A) -> R,
+        take: impl Fn(R::Response) -> (Vec<T>, A),
+    ) -> Result<Vec<T>, CallError> {
         let mut found = Vec::new();
         let mut after = A::default();
 
         loop {
-            let page = self.client.call(|link| call(link, after.clone())).await?;
+            let page = self.client.send(&request(after)).await?;
             let (rows, next) = take(page);
             found.extend(rows);
             if next == A::default() {
@@ -269,15 +263,12 @@ impl Connection {
 
     /// Lists the servers that a tenant has registered, or that its events name.
     pub(crate) async fn servers(&self, tenant: &str) -> Result<Vec<v1::ServerSummary>, CallError> {
-        let call = |link: Link, after_server_id| {
-            let request = v1::ListServersRequest {
-                tenant_id: tenant.to_owned(),
-                after_server_id,
-                page_size: SERVERS_PER_PAGE,
-            };
-            async move { link.control_api().list_servers(request).await }
+        let request = |after_server_id| v1::ListServersRequest {
+            tenant_id: tenant.to_owned(),
+            after_server_id,
+            page_size: SERVERS_PER_PAGE,
         };
-        self.all_pages(call, |page| (page.servers, page.next_after))
+        self.all_pages(request, |page| (page.servers, page.next_after))
             .await
     }
 
@@ -295,14 +286,11 @@ impl Connection {
                 .chunks(COUNT_KEYS_MAX)
                 .zip(all.chunks_mut(COUNT_KEYS_MAX))
             {
-                let call = |link: Link| {
-                    let request = v1::CountKeysRequest {
-                        keys: keys.to_vec(),
-                        since_unix_ns,
-                    };
-                    async move { link.browse_api().count_keys(request).await }
+                let request = v1::CountKeysRequest {
+                    keys: keys.to_vec(),
+                    since_unix_ns,
                 };
-                let counts = client.of_log(log).call(call).await?.counts;
+                let counts = client.of_log(log).send(&request).await?.counts;
 
                 for (sum, count) in sums
                     .iter_mut()

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use anyhow::{Result, anyhow, bail};
-use proofline_client::{Link, ProvenEntry};
+use proofline_client::ProvenEntry;
 use proofline_proto::{
     logs,
     v1::{self, entry_core::Body},
@@ -359,16 +359,13 @@ pub struct TenantStream {
 
 impl TenantStream {
     pub async fn open(tenant: &str, from_index: u64, connection: &Connection) -> Result<Self> {
-        let call = |link: Link| {
-            let request = v1::FollowTenantRequest {
-                tenant_id: tenant.to_owned(),
-                from_index,
-            };
-            async move { link.browse_api().follow_tenant(request).await }
+        let request = v1::FollowTenantRequest {
+            tenant_id: tenant.to_owned(),
+            from_index,
         };
         let log = logs::log_of(from_index);
         let client = connection.client.of_log(log);
-        let responses = client.call(call).await?;
+        let responses = client.send(&request).await?;
 
         Ok(Self {
             node: client.link().endpoint().to_owned(),

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use proofline_client::Link;
 use proofline_proto::v1::{self, IncidentStage, command::Action};
 use proofline_verifier::{LogEntry, model};
 use schemars::JsonSchema;
@@ -84,17 +83,14 @@ pub async fn list(
     connection: &Connection,
 ) -> Result<WithBasis<IncidentList>> {
     let closed = listing == Listing::All;
-    let call = |link: Link, after_incident_id| {
-        let request = v1::ListIncidentsRequest {
-            tenant_id: tenant.to_owned(),
-            closed,
-            after_incident_id,
-            page_size: PAGE_SIZE,
-        };
-        async move { link.control_api().list_incidents(request).await }
+    let request = |after_incident_id| v1::ListIncidentsRequest {
+        tenant_id: tenant.to_owned(),
+        closed,
+        after_incident_id,
+        page_size: PAGE_SIZE,
     };
     let summaries = connection
-        .all_pages(call, |page| (page.incidents, page.next_after))
+        .all_pages(request, |page| (page.incidents, page.next_after))
         .await?;
     Ok(connection.reported(IncidentList {
         incidents: summaries.into_iter().map(Incident::new).collect(),

@@ -1,10 +1,6 @@
 //! The building blocks of JSON documents.
 
-use std::{
-    borrow::Cow,
-    fmt,
-    ops::{Deref, DerefMut},
-};
+use std::borrow::Cow;
 
 use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, TreeSize};
@@ -32,7 +28,7 @@ pub trait Document: Serialize + JsonSchema {
 }
 
 /// A 64-bit number, which JSON carries as a string because many parsers round above 2^53.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub struct Decimal(pub u64);
 
 impl From<u64> for Decimal {
@@ -59,12 +55,6 @@ impl From<TreeSize> for Decimal {
     }
 }
 
-impl fmt::Display for Decimal {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(out)
-    }
-}
-
 impl Serialize for Decimal {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&self.0)
@@ -82,7 +72,7 @@ impl JsonSchema for Decimal {
 }
 
 /// A protobuf message in its JSON form, in which fields with default values are absent.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, derive_more::Deref, derive_more::DerefMut)]
 pub struct Proto<M>(pub M);
 
 /// A message of the package `proofline.v1` that documents embed.
@@ -138,20 +128,6 @@ named_messages!(
 impl<M> Proto<M> {
     pub(crate) fn all(messages: Vec<M>) -> Vec<Self> {
         messages.into_iter().map(Self).collect()
-    }
-}
-
-impl<M> Deref for Proto<M> {
-    type Target = M;
-
-    fn deref(&self) -> &M {
-        &self.0
-    }
-}
-
-impl<M> DerefMut for Proto<M> {
-    fn deref_mut(&mut self) -> &mut M {
-        &mut self.0
     }
 }
 

@@ -71,10 +71,7 @@ pub(crate) async fn each_entry(
         window.purpose.clone(),
         connection,
         |page| {
-            page.verified
-                .found
-                .iter()
-                .for_each(|found| each(&found.entry));
+            page.verified.entries().for_each(&mut each);
             Ok(())
         },
     );
@@ -224,10 +221,7 @@ pub async fn cut_keys(
 
 /// Nodes of the first release cannot count, and nobody counts an ended log that is not served.
 fn cannot_count(error: &CallError) -> bool {
-    matches!(error, CallError::Refused(_))
-        || error
-            .refusal()
-            .is_some_and(|refusal| refusal.reason == proofline_proto::Reason::LogNotHere)
+    matches!(error, CallError::Refused(_)) || error.has_reason(proofline_proto::Reason::LogNotHere)
 }
 
 async fn read_pages(
@@ -254,11 +248,7 @@ async fn read_pages(
     while let Some(page) = walk.next().await? {
         let note = match page {
             WalkPage::Opening(traced) | WalkPage::Lists(traced) => {
-                traced
-                    .verified
-                    .found
-                    .iter()
-                    .for_each(|found| read(&found.entry));
+                traced.verified.entries().for_each(&mut read);
                 traced.page.checkpoint
             }
             WalkPage::Result(verified, exact) => {
@@ -340,13 +330,7 @@ pub async fn entries_of_query(
         window.purpose.clone(),
         connection,
         |traced| {
-            entries.extend(
-                traced
-                    .verified
-                    .found
-                    .iter()
-                    .map(|found| found.entry.clone()),
-            );
+            entries.extend(traced.verified.entries().cloned());
             Ok(())
         },
     )
@@ -418,10 +402,7 @@ pub(crate) async fn blast_radius_of(
     let mut builder = BlastRadiusBuilder::default();
     let summary = trace(query, purpose.to_owned(), connection, |page| {
         builder.add_page(page.verified);
-        page.verified
-            .found
-            .iter()
-            .for_each(|found| each(&found.entry));
+        page.verified.entries().for_each(&mut each);
         Ok(())
     })
     .await?;
@@ -470,7 +451,7 @@ impl BlastRadiusBuilder {
         let agent = entry
             .event
             .as_ref()
-            .and_then(|event| event.attribution.as_ref()?.agent.as_ref())
+            .and_then(v1::Event::agent)
             .map(|agent| agent.agent_id.clone());
         self.reached
             .entry(Dimension::Agent)

@@ -1,7 +1,6 @@
 //! Outlets and their deliveries.
 
 use anyhow::Result;
-use proofline_client::Link;
 use proofline_proto::v1::{self, outlet::Kind};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -18,17 +17,14 @@ pub struct OutletList {
 
 /// Lists the outlets of a tenant, or with `*` of all tenants.
 pub async fn list(tenant: &str, connection: &Connection) -> Result<WithBasis<OutletList>> {
-    let call = |link: Link, after_outlet_id| {
-        let request = v1::ListOutletsRequest {
-            tenant_id: tenant.to_owned(),
-            after_outlet_id,
-            page_size: PAGE_SIZE,
-        };
-        async move { link.control_api().list_outlets(request).await }
+    let request = |after_outlet_id| v1::ListOutletsRequest {
+        tenant_id: tenant.to_owned(),
+        after_outlet_id,
+        page_size: PAGE_SIZE,
     };
     let outlets = Proto::all(
         connection
-            .all_pages(call, |page| (page.outlets, page.next_after))
+            .all_pages(request, |page| (page.outlets, page.next_after))
             .await?,
     );
     Ok(connection.reported(OutletList { outlets }))
@@ -86,17 +82,14 @@ pub async fn deliveries(
     let mut after_index = 0;
 
     loop {
-        let call = |link: Link| {
-            let request = v1::ListDeliveriesRequest {
-                tenant_id: tenant.to_owned(),
-                containment_id: containment.unwrap_or(0),
-                outlet_id: outlet.unwrap_or_default().to_owned(),
-                after_index,
-                page_size: PAGE_SIZE,
-            };
-            async move { link.control_api().list_deliveries(request).await }
+        let request = v1::ListDeliveriesRequest {
+            tenant_id: tenant.to_owned(),
+            containment_id: containment.unwrap_or(0),
+            outlet_id: outlet.unwrap_or_default().to_owned(),
+            after_index,
+            page_size: PAGE_SIZE,
         };
-        let page = connection.client.call(call).await?;
+        let page = connection.client.send(&request).await?;
 
         list.deliveries.extend(Proto::all(page.deliveries));
         list.pending.extend(Proto::all(page.pending));

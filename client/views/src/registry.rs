@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use proofline_client::Link;
 use proofline_proto::v1;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -20,17 +19,13 @@ pub struct OperatorList {
 }
 
 pub async fn operators(connection: &Connection) -> Result<WithBasis<OperatorList>> {
-    let call = |link: Link, after_operator_id| async move {
-        link.control_api()
-            .list_operators(v1::ListOperatorsRequest {
-                after_operator_id,
-                page_size: PAGE_SIZE,
-            })
-            .await
+    let request = |after_operator_id| v1::ListOperatorsRequest {
+        after_operator_id,
+        page_size: PAGE_SIZE,
     };
     let operators = Proto::all(
         connection
-            .all_pages(call, |page| (page.operators, page.next_after))
+            .all_pages(request, |page| (page.operators, page.next_after))
             .await?,
     );
     Ok(connection.reported(OperatorList { operators }))
@@ -43,17 +38,13 @@ pub struct RoleList {
 }
 
 pub async fn roles(connection: &Connection) -> Result<WithBasis<RoleList>> {
-    let call = |link: Link, after| async move {
-        link.control_api()
-            .list_grants(v1::ListGrantsRequest {
-                after,
-                page_size: PAGE_SIZE,
-            })
-            .await
+    let request = |after| v1::ListGrantsRequest {
+        after,
+        page_size: PAGE_SIZE,
     };
     let grants = Proto::all(
         connection
-            .all_pages(call, |page| (page.grants, page.next_after))
+            .all_pages(request, |page| (page.grants, page.next_after))
             .await?,
     );
     Ok(connection.reported(RoleList { grants }))
@@ -77,14 +68,7 @@ impl ProfileRoles {
 
 /// Fetches the caller's id and its grants.
 pub async fn own_grants(connection: &Connection) -> Result<v1::GetOwnRolesResponse> {
-    Ok(connection
-        .client
-        .call(|link: Link| async move {
-            link.browse_api()
-                .get_own_roles(v1::GetOwnRolesRequest {})
-                .await
-        })
-        .await?)
+    Ok(connection.client.send(&v1::GetOwnRolesRequest {}).await?)
 }
 
 /// Fetches the caller's roles, and expands a role for all tenants.
@@ -130,17 +114,14 @@ impl PurposeList {
 }
 
 pub async fn purposes(tenant: &str, connection: &Connection) -> Result<WithBasis<PurposeList>> {
-    let call = |link: Link, after_purpose_id| {
-        let request = v1::ListPurposesRequest {
-            tenant_id: tenant.to_owned(),
-            after_purpose_id,
-            page_size: PAGE_SIZE,
-        };
-        async move { link.control_api().list_purposes(request).await }
+    let request = |after_purpose_id| v1::ListPurposesRequest {
+        tenant_id: tenant.to_owned(),
+        after_purpose_id,
+        page_size: PAGE_SIZE,
     };
     let purposes = Proto::all(
         connection
-            .all_pages(call, |page| (page.purposes, page.next_after))
+            .all_pages(request, |page| (page.purposes, page.next_after))
             .await?,
     );
     Ok(connection.reported(PurposeList { purposes }))
@@ -164,17 +145,14 @@ pub struct ToolList {
 }
 
 pub async fn tools(tenant: &str, connection: &Connection) -> Result<WithBasis<ToolList>> {
-    let call = |link: Link, after| {
-        let request = v1::ListToolsRequest {
-            tenant_id: tenant.to_owned(),
-            after,
-            page_size: PAGE_SIZE,
-        };
-        async move { link.control_api().list_tools(request).await }
+    let request = |after| v1::ListToolsRequest {
+        tenant_id: tenant.to_owned(),
+        after,
+        page_size: PAGE_SIZE,
     };
     let mut tools = Proto::all(
         connection
-            .all_pages(call, |page| (page.tools, page.next_after))
+            .all_pages(request, |page| (page.tools, page.next_after))
             .await?,
     );
 

@@ -4,7 +4,7 @@ mod quotes;
 mod waiting;
 
 use anyhow::{Context as _, Result, bail};
-use proofline_client::{CallError, Link, Reason};
+use proofline_client::{CallError, Reason};
 use proofline_proto::{
     content::{RELAY_COPY_S, RELAY_TELEMETRY_COPY_S},
     v1,
@@ -40,18 +40,15 @@ pub async fn holds(
     listing: Listing,
     connection: &Connection,
 ) -> Result<WithBasis<HoldList>> {
-    let call = |link: Link, after_id| {
-        let request = v1::ListHoldsRequest {
-            tenant_id: tenant.to_owned(),
-            released: listing == Listing::All,
-            after_id,
-            page_size: PAGE_SIZE,
-        };
-        async move { link.control_api().list_holds(request).await }
+    let request = |after_id| v1::ListHoldsRequest {
+        tenant_id: tenant.to_owned(),
+        released: listing == Listing::All,
+        after_id,
+        page_size: PAGE_SIZE,
     };
     let holds = Proto::all(
         connection
-            .all_pages(call, |page| (page.holds, page.next_after))
+            .all_pages(request, |page| (page.holds, page.next_after))
             .await?,
     );
     Ok(connection.reported(HoldList {

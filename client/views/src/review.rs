@@ -80,11 +80,7 @@ impl ApprovalAnswer {
             let Some(v1::event::Body::ActionIntent(call)) = &event.body else {
                 return None;
             };
-            let agent = event
-                .attribution
-                .as_ref()
-                .and_then(|attribution| attribution.agent.as_ref())
-                .map_or("", |agent| &agent.agent_id);
+            let agent = event.agent_id();
             Some(
                 approval_digest(&event.tenant_id, session_of(intent), agent, call)
                     .0

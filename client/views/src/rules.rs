@@ -9,7 +9,6 @@ pub mod simulation;
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use anyhow::{Context as _, Result};
-use proofline_client::Link;
 use proofline_ledger::{BundleFile, Mode, Rule, RuleProblem, RuleSet, unpack_bundle};
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::{LogEntry, built_in_description, escape, rule_description};
@@ -71,12 +70,7 @@ pub struct Activation {
 
 /// Returns the apply version in force, as one node reports it. Any role may ask.
 pub async fn apply_version(connection: &Connection) -> Result<u32> {
-    let call = |link: Link| async move {
-        link.browse_api()
-            .get_own_roles(v1::GetOwnRolesRequest {})
-            .await
-    };
-    match connection.client.call(call).await {
+    match connection.client.send(&v1::GetOwnRolesRequest {}).await {
         Ok(own) => Ok(own.apply_version),
         // Nodes of the first release.
         Err(error)
@@ -99,11 +93,7 @@ pub async fn activated(
         activated_index: by_index.unwrap_or(0),
         ..Default::default()
     };
-    let call = |link: Link| {
-        let request = request.clone();
-        async move { link.control_api().get_rules(request).await }
-    };
-    let response = connection.client.call(call).await?;
+    let response = connection.client.send(&request).await?;
 
     let mut tool_map_files = Vec::new();
     if let Some(bundle) = &response.bundle {

@@ -1,7 +1,7 @@
 //! Searches prompts, arguments and results by their content, on one node. The result has no proof.
 
 use anyhow::{Result, anyhow, bail};
-use proofline_client::{CallError, Link};
+use proofline_client::CallError;
 use proofline_proto::{
     content::{self, ContentKind},
     v1::{self, SearchEnd},
@@ -138,7 +138,7 @@ pub async fn search(
         to_unix_ns: to_unix_ns.unwrap_or(0),
         before_index: before_index.unwrap_or(0),
     };
-    let request = &v1::SearchPayloadsRequest {
+    let request = v1::SearchPayloadsRequest {
         scope: Some(scope),
         text,
         case_sensitive,
@@ -146,9 +146,7 @@ pub async fn search(
         purpose,
     };
 
-    let call =
-        |link: Link| async move { link.payloads_api().search_payloads(request.clone()).await };
-    let mut stream = match connection.client.call(call).await {
+    let mut stream = match connection.client.send(&request).await {
         Err(CallError::Refused(refusal)) if refusal.code == tonic::Code::Unimplemented => {
             bail!(
                 "searching needs nodes of release 0.3.0 or later, and {} runs an earlier one",

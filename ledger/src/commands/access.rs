@@ -12,7 +12,7 @@ use crate::prepare::PreparedAccess;
 use crate::state::Ledger;
 use crate::state::log::EntryDraft;
 use crate::storage::key;
-use crate::storage::store::{StoreFault, Table};
+use crate::storage::store::Table;
 use crate::storage::writes::WriteSet;
 
 /// Records an access signed by a registered node. Log reads are deduplicated per reader, purpose
@@ -32,10 +32,9 @@ pub(crate) fn record(
         );
         if let Some(at) = writes.bytes(Table::CommandNonces, &hour_key)? {
             let at = at.as_slice().try_into().map(u64::from_be_bytes);
-            return Ok(at.map(EntryIndex).map_err(|_| StoreFault::Damaged {
-                table: Table::CommandNonces,
-                key: hour_key,
-            })?);
+            return Ok(at
+                .map(EntryIndex)
+                .map_err(|_| Table::CommandNonces.damaged(&hour_key))?);
         }
 
         writes.put_bytes(

@@ -224,10 +224,7 @@ pub(crate) fn is_pending(
     event: &v1::Event,
     action_digest: &[u8],
 ) -> Result<bool, StoreFault> {
-    let mut key = key::scoped(
-        &event.tenant_id,
-        event.session.as_ref().map_or("", |it| &it.session_id),
-    );
+    let mut key = key::scoped(&event.tenant_id, event.session_id());
     key.extend_from_slice(action_digest);
     let row = writes.read::<ApprovalRow>(Table::Approvals, &key)?;
     Ok(row.is_some_and(|row| {

@@ -8,10 +8,10 @@ use prost::Message as _;
 
 use crate::commands::owner::Owner::NoTenant;
 use crate::commands::registry;
-use crate::commands::spec::commands;
+use crate::commands::spec::{check_reason, commands};
 use crate::entry::damaged;
 use crate::ids::EntryIndex;
-use crate::limits::{REASON_BYTES_MAX, SUCCESSOR_KEYS_BYTES_MAX};
+use crate::limits::SUCCESSOR_KEYS_BYTES_MAX;
 use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
 use crate::prepare::PreparedItem;
@@ -228,15 +228,4 @@ fn confirm(log: &mut Log, request: &v1::ConfirmRecovery) -> Result<(), Refusal> 
 
     log.unconfirmed = false;
     Ok(())
-}
-
-fn check_reason(reason: &str) -> Result<(), Refusal> {
-    let is_given = !reason.is_empty() && reason.len() <= REASON_BYTES_MAX;
-    if is_given {
-        Ok(())
-    } else {
-        Err(Refusal::Malformed(
-            "the command gives no reason, or one that is too long",
-        ))
-    }
 }

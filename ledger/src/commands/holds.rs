@@ -109,19 +109,11 @@ pub(crate) fn on_event(
     version: u32,
 ) -> Result<Option<u64>, StoreFault> {
     let tenant = &event.tenant_id;
-    let session = event
-        .session
-        .as_ref()
-        .map(|session| session.session_id.as_str())
-        .unwrap_or_default();
+    let session = event.session_id();
     let bound = writes
         .read::<SessionRow>(Table::Sessions, &key::scoped(tenant, session))?
         .map(|row| row.agent_id);
-    let named = event
-        .attribution
-        .as_ref()
-        .and_then(|attribution| attribution.agent.as_ref())
-        .map(|agent| agent.agent_id.clone());
+    let named = event.agent().map(|agent| agent.agent_id.clone());
     let agent = bound
         .filter(|bound| !bound.is_empty())
         .or(named)

@@ -29,10 +29,7 @@ pub(crate) fn used_by(
 
     let at = at.as_slice().try_into().map(u64::from_be_bytes);
     at.map(|at| Some(EntryIndex(at)))
-        .map_err(|_| StoreFault::Damaged {
-            table: Table::CommandNonces,
-            key,
-        })
+        .map_err(|_| Table::CommandNonces.damaged(&key))
 }
 
 /// Stores the nonce of the command that becomes entry `index`, and removes expired nonces.

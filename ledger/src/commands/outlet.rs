@@ -8,11 +8,10 @@ use v1::outlet::Kind;
 use crate::commands::outbox;
 use crate::commands::outlet_rows::{all, can_take, find, unknown};
 use crate::commands::owner::Owner::{self, NoTenant};
-use crate::commands::spec::commands;
+use crate::commands::spec::{check_reason, commands};
 use crate::ids::EntryIndex;
 use crate::limits::{
-    ESCALATE_AFTER_MAX_S, OUTLETS_MAX, REASON_BYTES_MAX, VERIFICATION_STATE_BYTES_MAX,
-    VERIFIED_BEHIND_MAX,
+    ESCALATE_AFTER_MAX_S, OUTLETS_MAX, VERIFICATION_STATE_BYTES_MAX, VERIFIED_BEHIND_MAX,
 };
 use crate::model::apply_error::ApplyError;
 use crate::model::endpoint::{Endpoint, Scheme};
@@ -217,17 +216,6 @@ fn verify(
     writes.put(Table::Outlets, key::text(id), &row);
     ledger.outlet_generation += 1;
     Ok(())
-}
-
-fn check_reason(reason: &str) -> Result<(), Refusal> {
-    let is_reason = !reason.is_empty() && reason.len() <= REASON_BYTES_MAX;
-    if is_reason {
-        Ok(())
-    } else {
-        Err(Refusal::Malformed(
-            "the command gives no reason, or one that is too long",
-        ))
-    }
 }
 
 fn check(config: &v1::Outlet) -> Result<(), Refusal> {

@@ -7,12 +7,12 @@ use proofline_proto::v1;
 use v1::command::Action;
 
 use crate::commands::owner::Owner::NoTenant;
-use crate::commands::spec::commands;
+use crate::commands::spec::{check_reason, commands};
 use crate::commands::webauthn;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::{
     CREDENTIAL_ID_BYTES_MAX, PASSKEY_COMMAND_LIFE_MAX_NS, PASSKEY_TENANTS_MAX, PASSKEYS_MAX,
-    REASON_BYTES_MAX, SIGNER_ID_BYTES_MAX,
+    SIGNER_ID_BYTES_MAX,
 };
 use crate::model::apply_error::ApplyError;
 use crate::model::event::is_identifier;
@@ -261,11 +261,7 @@ fn revoke(
     request: &v1::RevokePasskey,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
-    if request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
-        return Err(
-            Refusal::Malformed("the command gives no reason, or one that is too long").into(),
-        );
-    }
+    check_reason(&request.reason)?;
 
     let mut row = read_passkeys(writes, &request.operator_id)?;
     let Some(position) = row

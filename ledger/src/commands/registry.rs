@@ -14,7 +14,8 @@ use crate::model::refusal::{Refusal, already, unknown};
 use crate::signed::is_strong_key;
 use crate::storage::key::{self, RowKey};
 use crate::storage::row::{AgentRow, CollectorRow, NodeRow, OperatorRow, ServerRow, decode};
-use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::scan;
+use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 commands! { |ledger, writes, context|
@@ -516,11 +517,7 @@ pub(crate) fn keep_checkpoint(
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn cosigners(store: &impl Store) -> Result<Vec<v1::NodeKey>, StoreFault> {
-    let range = KeyRange {
-        from: &[],
-        to: &key::prefix_end(&[]),
-    };
-    let rows = store.scan(Table::Nodes, range, Direction::Ascending, SMALL_TABLE_MAX)?;
+    let rows = scan::first_page(store, Table::Nodes, &[], SMALL_TABLE_MAX)?;
     not_retired(rows.into_iter().map(|row| (row.key, row.value)))
 }
 

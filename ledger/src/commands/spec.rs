@@ -4,7 +4,9 @@ use proofline_proto::v1;
 
 use crate::commands::owner::Owner;
 use crate::ids::{EntryIndex, UnixNanos};
+use crate::limits::REASON_BYTES_MAX;
 use crate::model::apply_error::ApplyError;
+use crate::model::refusal::Refusal;
 use crate::prepare::PreparedCommand;
 use crate::state::Ledger;
 use crate::storage::writes::WriteSet;
@@ -32,6 +34,18 @@ pub(super) struct CommandSpec<'a> {
     pub(super) version: u32,
     pub(super) owner: Owner<'a>,
     pub(super) changed: SignerChange<'a>,
+}
+
+/// Checks the reason of a command that must give one.
+pub(super) fn check_reason(reason: &str) -> Result<(), Refusal> {
+    let is_given = !reason.is_empty() && reason.len() <= REASON_BYTES_MAX;
+    if is_given {
+        Ok(())
+    } else {
+        Err(Refusal::Malformed(
+            "the command gives no reason, or one that is too long",
+        ))
+    }
 }
 
 /// How many operators must sign a command, and in which role.

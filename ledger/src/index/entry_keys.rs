@@ -271,7 +271,7 @@ fn named(target: &v1::Target, found: &mut impl FnMut(Dimension, &str, Value<'_>)
 
 /// Keys of an event, excluding its collector and rules. Values may be empty.
 fn event_keys(event: &v1::Event, mut found: impl FnMut(Dimension, Value<'_>)) {
-    found(Dimension::Session, own_session(event).into());
+    found(Dimension::Session, event.session_id().into());
     found(Dimension::ParentSession, parent_session(event).into());
     if let Some(attribution) = &event.attribution {
         found(Dimension::Agent, agent(attribution).into());
@@ -407,13 +407,6 @@ fn joined<'a>(first: &'a str, second: &'a str) -> Value<'a> {
     }
 }
 
-fn own_session(event: &v1::Event) -> &str {
-    event
-        .session
-        .as_ref()
-        .map_or("", |session| &session.session_id)
-}
-
 fn parent_session(event: &v1::Event) -> &str {
     event
         .session
@@ -495,7 +488,7 @@ impl EdgeKind {
             }
         };
 
-        let own = own_session(event);
+        let own = event.session_id();
         match self {
             Self::Nowhere => (),
             Self::OwnSession => found(Dimension::Session, own.into()),

@@ -56,7 +56,7 @@ pub(super) fn of_event(
             each(name, id);
         }
     };
-    let own = event.session.as_ref().map_or("", |it| &it.session_id);
+    let own = event.session_id();
 
     link("inherited", &decision.credential_id);
     if relations.new_identity {

@@ -52,11 +52,7 @@ impl Subject {
     /// Returns the owners that some of an event's commitments name. Their issuer is the
     /// initiator's.
     pub(crate) fn owners(event: &v1::Event, commitments: &[v1::Commitment]) -> BTreeSet<Self> {
-        let Some(initiator) = event
-            .attribution
-            .as_ref()
-            .and_then(|attribution| attribution.initiator.as_ref())
-        else {
+        let Some(initiator) = event.initiator() else {
             return BTreeSet::new();
         };
         commitments

@@ -67,12 +67,7 @@ fn credentials(event: &v1::Event) -> impl Iterator<Item = &v1::Credential> {
         Some(Body::SubAgentSpawned(spawned)) => spawned.child_credential.as_ref(),
         _ => None,
     };
-    event
-        .attribution
-        .as_ref()
-        .and_then(|attribution| attribution.credential.as_ref())
-        .into_iter()
-        .chain(named)
+    event.credential().into_iter().chain(named)
 }
 
 /// Returns id and issuer of the credentials in an event that may be JWTs. Apply version 1 remembers

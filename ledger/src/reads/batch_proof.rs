@@ -40,10 +40,7 @@ impl BatchTree {
             Epoch(at.epoch),
             Sequence(at.sequence),
         );
-        let damaged = || StoreFault::Damaged {
-            table: Table::Statements,
-            key: key.to_vec(),
-        };
+        let damaged = || Table::Statements.damaged(&key);
         let row: StatementRow = row::read(store, Table::Statements, &key)?.ok_or_else(damaged)?;
         let statement = row.statement.ok_or_else(damaged)?;
         let count = u64::from(statement.event_count);
@@ -182,10 +179,7 @@ impl SignedBatch {
     /// # Errors
     /// [`StoreFault`] when the batch has fewer events than its statement says.
     pub fn set_path(&self, offsets: &[u64]) -> Result<Vec<Hash>, StoreFault> {
-        let damaged = || StoreFault::Damaged {
-            table: Table::Statements,
-            key: self.statement.collector_id.as_bytes().to_vec(),
-        };
+        let damaged = || Table::Statements.damaged(self.statement.collector_id.as_bytes());
 
         set_proof(self.leaves.len() as u64, offsets, &mut |span: Subtree| {
             let first = usize::try_from(span.first).ok();

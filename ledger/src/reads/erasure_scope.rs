@@ -33,13 +33,10 @@ pub fn with_sub_agents(
     session: &str,
 ) -> Result<Option<BTreeSet<String>>, StoreFault> {
     let prefix = key::text(tenant);
-    let id_of = |table, stored: &Row| {
+    let id_of = |table: Table, stored: &Row| {
         let id = stored.key.get(key::scoped(tenant, "").len()..);
         let id = id.and_then(|id| String::from_utf8(id.to_vec()).ok());
-        id.ok_or_else(|| StoreFault::Damaged {
-            table,
-            key: stored.key.clone(),
-        })
+        id.ok_or_else(|| table.damaged(&stored.key))
     };
 
     // Each child comes with whether it has begun. One that has not may still have descendants.

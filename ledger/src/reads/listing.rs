@@ -7,9 +7,11 @@ mod bindings;
 mod calls;
 mod containment;
 mod decisions;
+mod intents;
 mod lanes;
 mod signatures;
 mod succession;
+mod tenant_lists;
 mod tokens;
 
 use proofline_proto::units::HOUR_NS;
@@ -25,6 +27,7 @@ use crate::storage::key::{self, RowKey};
 use crate::storage::row::{
     self, CollectorRow, HeadRow, LaneRow, OperatorRow, PasskeysRow, QuotaRow, SessionRow, decode,
 };
+use crate::storage::scan;
 use crate::storage::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
 pub use crate::entry::{entries, entry};
@@ -35,16 +38,16 @@ pub use bindings::{find_issuers, session_binding, session_binding_for, session_p
 pub use calls::{calls, ended_call, has_request_key, open_calls, shares_call};
 pub use containment::{ContainmentEntry, containment_changes, containment_statuses, containments};
 pub use decisions::{
-    UnresolvedPage, UnresolvedQuery, active_rules, approvals, asked_in, carried_out, facts, hold,
-    holds, incidents, operator_decision, purposes, refused_in, rejected, rule_bundle, rule_sets,
-    servers, tools, unresolved,
+    active_rules, approvals, asked_in, facts, operator_decision, refused_in, rule_bundle, rule_sets,
 };
+pub use intents::{UnresolvedPage, UnresolvedQuery, carried_out, rejected, unresolved};
 pub use lanes::{find_events, lane_events};
 pub use signatures::signatures;
 pub use succession::{
     command_index, first_receipt, genesis, grants_of, is_unconfirmed, logs, loss_reports,
     registrar_keys, retired_nodes,
 };
+pub use tenant_lists::{hold, holds, incidents, purposes, servers, tools};
 pub use tokens::{check_token, review_token, token_keys};
 
 /// Entries read between checks of the byte limit.
@@ -87,10 +90,7 @@ pub struct Head {
 /// [`StoreFault`] when the store fails or the row is damaged.
 pub fn head(store: &impl Store) -> Result<Head, StoreFault> {
     let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
-    let damaged = || StoreFault::Damaged {
-        table: Table::Head,
-        key: Vec::new(),
-    };
+    let damaged = || Table::Head.damaged(&[]);
     let peaks = row::split(&head.peaks).ok_or_else(damaged)?;
     let tree =
         Frontier::<LogHash>::restore(TreeSize(head.size).leaves(), peaks).ok_or_else(damaged)?;
@@ -198,10 +198,7 @@ pub fn former_checkpoints(
         to: &end.to_be_bytes(),
     };
     let former = |Row { key, value }| {
-        let index = <[u8; 8]>::try_from(key).map_err(|key| StoreFault::Damaged {
-            table: Table::Checkpoint,
-            key,
-        })?;
+        let index = <[u8; 8]>::try_from(key).map_err(|key| Table::Checkpoint.damaged(&key))?;
         Ok(v1::FormerCheckpoint {
             command_index: u64::from_be_bytes(index),
             checkpoint: value,
@@ -291,15 +288,7 @@ pub fn collectors(
     } else {
         next_key(key::text(after))
     };
-    let rows = store.scan(
-        Table::Collectors,
-        KeyRange {
-            from: &from,
-            to: &key::prefix_end(&[]),
-        },
-        Direction::Ascending,
-        limit,
-    )?;
+    let rows = scan::page(store, Table::Collectors, &[], &from, limit)?;
     rows.iter()
         .map(|row| decode(Table::Collectors, &row.key, &row.value).map(collector_summary))
         .collect()
@@ -319,17 +308,7 @@ pub fn operators(
     } else {
         next_key(key::text(after))
     };
-    let scan = |from: &[u8], prefix| {
-        store.scan(
-            Table::Operators,
-            KeyRange {
-                from,
-                to: &key::prefix_end(prefix),
-            },
-            Direction::Ascending,
-            limit,
-        )
-    };
+    let scan = |from: &[u8], prefix| scan::page(store, Table::Operators, prefix, from, limit);
 
     // Signing keys and passkeys are in separate rows. A page of each is read, and they are merged
     // by operator.
@@ -385,15 +364,7 @@ pub fn grants(
     } else {
         next_key(after.into())
     };
-    let rows = store.scan(
-        Table::Grants,
-        KeyRange {
-            from: &from,
-            to: &key::prefix_end(&[]),
-        },
-        Direction::Ascending,
-        limit,
-    )?;
+    let rows = scan::page(store, Table::Grants, &[], &from, limit)?;
 
     let next = if rows.len() == limit {
         rows.last().map(|row| row.key.clone()).unwrap_or_default()
@@ -402,10 +373,7 @@ pub fn grants(
     };
 
     let grant = |row: &Row| {
-        let damaged = || StoreFault::Damaged {
-            table: Table::Grants,
-            key: row.key.clone(),
-        };
+        let damaged = || Table::Grants.damaged(&row.key);
         let (spiffe_id, role, tenant_id) = key::parse_grant(&row.key).ok_or_else(damaged)?;
         Ok(v1::RoleGrant {
             spiffe_id,
@@ -526,11 +494,7 @@ pub fn holds_role_anywhere(
     role: v1::Role,
 ) -> Result<RoleHeld, StoreFault> {
     let grants = key::grants(spiffe_id, role.into());
-    let range = KeyRange {
-        from: &grants,
-        to: &key::prefix_end(&grants),
-    };
-    let found = store.scan(Table::Grants, range, Direction::Ascending, 1)?;
+    let found = scan::first_page(store, Table::Grants, &grants, 1)?;
     Ok(if found.is_empty() {
         RoleHeld::No
     } else {
@@ -584,11 +548,7 @@ pub fn registrations_with_passkeys(
     .chain(passkeys)
     {
         let prefix = key::text(&subject);
-        let range = KeyRange {
-            from: &prefix,
-            to: &key::prefix_end(&prefix),
-        };
-        for row in store.scan(Table::Commands, range, Direction::Ascending, usize::MAX)? {
+        for row in scan::first_page(store, Table::Commands, &prefix, usize::MAX)? {
             found.extend(
                 row.key
                     .last_chunk()
@@ -607,11 +567,7 @@ pub fn registrations_with_passkeys(
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn registry_commands(store: &impl Store) -> Result<Vec<EntryIndex>, StoreFault> {
-    let range = KeyRange {
-        from: &[],
-        to: &key::prefix_end(&[]),
-    };
-    let rows = store.scan(Table::Commands, range, Direction::Ascending, usize::MAX)?;
+    let rows = scan::first_page(store, Table::Commands, &[], usize::MAX)?;
     let mut found: Vec<EntryIndex> = rows
         .iter()
         .filter_map(|row| row.key.last_chunk())
@@ -619,6 +575,18 @@ pub fn registry_commands(store: &impl Store) -> Result<Vec<EntryIndex>, StoreFau
         .collect();
     found.sort_unstable();
     Ok(found)
+}
+
+/// Returns at most `limit` rows of a tenant, after the id `after`.
+fn tenant_page(
+    store: &impl Store,
+    table: Table,
+    tenant: &str,
+    after: &str,
+    limit: usize,
+) -> Result<Vec<Row>, StoreFault> {
+    let from = page_start(tenant, after);
+    scan::page(store, table, &key::text(tenant), &from, limit)
 }
 
 fn page_start(tenant: &str, after: &str) -> RowKey {

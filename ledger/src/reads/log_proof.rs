@@ -215,10 +215,7 @@ impl<'a, S: Store> LogTree<'a, S> {
             _ => self.load_nodes(level, from, to)?,
         };
 
-        let damaged = || StoreFault::Damaged {
-            table: Table::LogTiles,
-            key: key::log_hash(level, number).to_vec(),
-        };
+        let damaged = || Table::LogTiles.damaged(&key::log_hash(level, number));
         if tile.len() as u64 == to - from {
             Ok(tile)
         } else {
@@ -318,10 +315,8 @@ impl<'a, S: Store> LogTree<'a, S> {
         let tile = self.tile(level, first / TILE_HASHES)?;
         let from = usize::try_from(first % TILE_HASHES).unwrap_or(usize::MAX);
         let hashes = tile.get(from..from + (1 << within)).unwrap_or_default();
-        fold(hashes).ok_or_else(|| StoreFault::Damaged {
-            table: Table::LogTiles,
-            key: key::log_hash(level, first / TILE_HASHES).to_vec(),
-        })
+        fold(hashes)
+            .ok_or_else(|| Table::LogTiles.damaged(&key::log_hash(level, first / TILE_HASHES)))
     }
 }
 

@@ -15,7 +15,6 @@ use crate::index::entry_keys::ParsedEntry;
 use crate::limits::LOOKED_AT_MAX;
 use crate::reads::completeness::{KeyIndex, KeyList};
 use crate::reads::session_proof::{SessionAt, session_at, session_entries};
-use crate::storage::key;
 use crate::storage::person_sessions;
 use crate::storage::row::{SessionHeadRow, decode};
 use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
@@ -342,10 +341,7 @@ impl<S: Store> Search<'_, S> {
         self.read += 1;
         let found =
             entry::entry(self.store, index)?.and_then(|exact| ParsedEntry::parse(exact.into()));
-        found.ok_or_else(|| StoreFault::Damaged {
-            table: Table::Entries,
-            key: key::entry(index).to_vec(),
-        })
+        found.ok_or_else(|| entry::damaged(index))
     }
 }
 

@@ -8,6 +8,7 @@ use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::OUTLETS_MAX;
 use crate::storage::key;
 use crate::storage::row::{self, CaseRow, OutboxRow, OutletRow, decode};
+use crate::storage::scan;
 use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 
 /// An outlet and its status.
@@ -61,11 +62,7 @@ pub struct QueuedMessage {
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn all(store: &impl Store) -> Result<Vec<OutletAt>, StoreFault> {
-    let range = KeyRange {
-        from: &[],
-        to: &key::prefix_end(&[]),
-    };
-    let rows = store.scan(Table::Outlets, range, Direction::Ascending, 2 * OUTLETS_MAX)?;
+    let rows = scan::first_page(store, Table::Outlets, &[], 2 * OUTLETS_MAX)?;
     rows.iter()
         .map(|row| decode::<OutletRow>(Table::Outlets, &row.key, &row.value).map(standing))
         .collect()
@@ -106,10 +103,7 @@ pub fn waiting(
     rows.iter()
         .map(|row| {
             let waiting: OutboxRow = decode(Table::Outbox, &row.key, &row.value)?;
-            let damaged = || StoreFault::Damaged {
-                table: Table::Outbox,
-                key: row.key.clone(),
-            };
+            let damaged = || Table::Outbox.damaged(&row.key);
             let (entry, ordinal) = key::parse_outbox(&row.key).ok_or_else(damaged)?;
 
             Ok(QueuedMessage {
@@ -139,15 +133,7 @@ pub fn deliveries_of_outlet(
 ) -> Result<Vec<EntryIndex>, StoreFault> {
     let prefix = key::text(outlet);
     let from = key::delivery(outlet, EntryIndex(after.0.saturating_add(1)));
-    indexes(
-        store,
-        Table::Deliveries,
-        KeyRange {
-            from: &from,
-            to: &key::prefix_end(&prefix),
-        },
-        limit,
-    )
+    indexes(store, Table::Deliveries, &prefix, &from, limit)
 }
 
 /// Returns the entries that followed a containment, after `after`: events that it covered, and
@@ -165,10 +151,8 @@ pub fn after_containment(
     indexes(
         store,
         Table::AfterContainment,
-        KeyRange {
-            from: &from,
-            to: &key::prefix_end(&id.to_be_bytes()),
-        },
+        &id.to_be_bytes(),
+        &from,
         limit,
     )
 }
@@ -176,12 +160,11 @@ pub fn after_containment(
 fn indexes(
     store: &impl Store,
     table: Table,
-    range: KeyRange<'_>,
+    prefix: &[u8],
+    from: &[u8],
     limit: usize,
 ) -> Result<Vec<EntryIndex>, StoreFault> {
-    let rows = store
-        .scan(table, range, Direction::Ascending, limit)?
-        .into_iter();
+    let rows = scan::page(store, table, prefix, from, limit)?.into_iter();
     let index = |key: Vec<u8>| match key.last_chunk() {
         Some(index) => Ok(EntryIndex(u64::from_be_bytes(*index))),
         None => Err(StoreFault::Damaged { table, key }),
@@ -211,13 +194,9 @@ pub fn core(store: &impl Store, index: EntryIndex) -> Result<Option<v1::EntryCor
     let Some(exact) = store.get(Table::Entries, &key::entry(index))? else {
         return Ok(None);
     };
-    let damaged = || StoreFault::Damaged {
-        table: Table::Entries,
-        key: key::entry(index).to_vec(),
-    };
     entry::parse(&exact)
         .map(|(_, core)| Some(core))
-        .ok_or_else(damaged)
+        .ok_or_else(|| entry::damaged(index))
 }
 
 // The name in earlier releases.

@@ -20,9 +20,10 @@ pub use crate::reads::erasure_scope::{overlooked_hold, with_sub_agents};
 use crate::reads::listing;
 use crate::storage::key;
 use crate::storage::row::{self, ErasureRow, HoldRow, RetentionRow, decode};
+use crate::storage::scan;
 use crate::storage::session_scope;
 use crate::storage::sets::{self, IntentAllowed};
-use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::{RowCache, WriteSet};
 
 /// A commitment in an entry.
@@ -169,11 +170,7 @@ impl CommittedPayload {
             return Ok(tool_of(self.event.body.clone()));
         };
 
-        let session = self
-            .event
-            .session
-            .as_ref()
-            .map_or("", |session| &session.session_id);
+        let session = self.event.session_id();
         let scope = session_scope::read(store, &facts_tenant(&self.event), session)?;
         for allowed in [IntentAllowed::Yes, IntentAllowed::No] {
             let key = sets::intent(&scope, &outcome.intent_event_id, allowed);
@@ -535,18 +532,17 @@ fn erasure_log(
     after: u64,
     limit: usize,
 ) -> Result<Vec<(u64, ErasureRow)>, StoreFault> {
-    let range = KeyRange {
-        from: &after.saturating_add(1).to_be_bytes(),
-        to: &key::prefix_end(&[]),
-    };
-    let rows = store.scan(Table::ErasureLog, range, Direction::Ascending, limit)?;
+    let rows = scan::page(
+        store,
+        Table::ErasureLog,
+        &[],
+        &after.saturating_add(1).to_be_bytes(),
+        limit,
+    )?;
     rows.iter()
         .map(|row| {
             let ordinal = row.key.as_slice().try_into().map(u64::from_be_bytes);
-            let ordinal = ordinal.map_err(|_| StoreFault::Damaged {
-                table: Table::ErasureLog,
-                key: row.key.clone(),
-            })?;
+            let ordinal = ordinal.map_err(|_| Table::ErasureLog.damaged(&row.key))?;
             Ok((ordinal, decode(Table::ErasureLog, &row.key, &row.value)?))
         })
         .collect()
@@ -606,15 +602,7 @@ pub fn retentions(
     } else {
         [&key::text(after)[..], &[0]].concat()
     };
-    let rows = store.scan(
-        Table::Retention,
-        KeyRange {
-            from: &from,
-            to: &key::prefix_end(&[]),
-        },
-        Direction::Ascending,
-        limit,
-    )?;
+    let rows = scan::page(store, Table::Retention, &[], &from, limit)?;
     rows.iter()
         .map(|row| {
             Ok(Retention::of(decode(
@@ -638,15 +626,7 @@ pub fn holds(
     let mut found = Vec::new();
     for tenant in std::iter::once("*").chain((tenant != "*").then_some(tenant)) {
         let from = key::text(tenant);
-        let rows = store.scan(
-            Table::HeldTargets,
-            KeyRange {
-                from: &from,
-                to: &key::prefix_end(&from),
-            },
-            Direction::Ascending,
-            limit,
-        )?;
+        let rows = scan::first_page(store, Table::HeldTargets, &from, limit)?;
         for id in rows.iter().filter_map(|row| row.key.last_chunk::<8>()) {
             let row: HoldRow = row::read(store, Table::Holds, id)?.unwrap_or_default();
             found.push(row.summary(u64::from_be_bytes(*id)));

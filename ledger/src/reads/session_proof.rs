@@ -178,10 +178,7 @@ fn leaf(
 ) -> Result<(EntryIndex, Hash), StoreFault> {
     let key = key::session_leaf(ordinal, position);
     let value = store.get(Table::SessionLeaves, &key)?.unwrap_or_default();
-    parse_leaf(&value).ok_or_else(|| StoreFault::Damaged {
-        table: Table::SessionLeaves,
-        key: key.to_vec(),
-    })
+    parse_leaf(&value).ok_or_else(|| Table::SessionLeaves.damaged(&key))
 }
 
 fn parse_leaf(value: &[u8]) -> Option<(EntryIndex, Hash)> {
@@ -224,10 +221,7 @@ fn leaves(
         limit,
     )?;
 
-    let damaged = |key: &[u8]| StoreFault::Damaged {
-        table: Table::SessionLeaves,
-        key: key.to_vec(),
-    };
+    let damaged = |key: &[u8]| Table::SessionLeaves.damaged(key);
     rows.iter()
         .map(|row| parse_leaf(&row.value).ok_or_else(|| damaged(&row.key)))
         .collect()
@@ -285,10 +279,7 @@ fn chunk_leaves(
     let rows = leaves(store, session.ordinal(), from, to, usize::MAX)?;
     if rows.len() as u64 != to.saturating_sub(from) {
         let key = key::session_leaf(session.ordinal(), Position(from)).to_vec();
-        return Err(StoreFault::Damaged {
-            table: Table::SessionLeaves,
-            key,
-        });
+        return Err(Table::SessionLeaves.damaged(&key));
     }
     Ok(rows.into_iter().map(|(_, leaf)| leaf).collect())
 }
@@ -312,10 +303,7 @@ fn chunk_roots(store: &impl Store, session: &SessionAt) -> Result<Vec<Hash>, Sto
         .filter_map(|row| Hash::from_slice(&row.value))
         .collect();
     if roots.len() as u64 != full {
-        return Err(StoreFault::Damaged {
-            table: Table::SessionChunks,
-            key: from.to_vec(),
-        });
+        return Err(Table::SessionChunks.damaged(&from));
     }
 
     if !session.size.is_multiple_of(SESSION_CHUNK_LEAVES) {

@@ -136,10 +136,7 @@ pub(crate) fn next_kept_from(size: u64, kept_from: u64) -> u64 {
 impl Log {
     pub(crate) fn open(store: &impl Store) -> Result<Self, StoreFault> {
         let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
-        let damaged = || StoreFault::Damaged {
-            table: Table::Head,
-            key: Vec::new(),
-        };
+        let damaged = || Table::Head.damaged(&[]);
 
         let peaks = row::split(&head.peaks).ok_or_else(damaged)?;
         let digest = Hash::from_slice(&head.state_digest);

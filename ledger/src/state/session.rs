@@ -79,10 +79,7 @@ impl OpenSession {
             .read(Table::SessionHeads, &head_key)?
             .unwrap_or_default();
         let tree = row::split(&head.peaks).and_then(|peaks| Frontier::restore(head.size, peaks));
-        let tree = tree.ok_or_else(|| StoreFault::Damaged {
-            table: Table::SessionHeads,
-            key: head_key.to_vec(),
-        })?;
+        let tree = tree.ok_or_else(|| Table::SessionHeads.damaged(&head_key))?;
 
         let uses = writes
             .read(Table::SessionUses, &head_key)?
@@ -381,10 +378,7 @@ impl SessionCache {
         }
 
         let Some(session) = slot.and_then(|slot| self.open.get_mut(slot.0)) else {
-            return Err(StoreFault::Damaged {
-                table: Table::Sessions,
-                key: key.to_vec(),
-            });
+            return Err(Table::Sessions.damaged(&key));
         };
         Ok(match session.admit(claim) {
             Ok(BindingChange::Nothing) => Ok(session.slot),

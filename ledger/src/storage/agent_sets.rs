@@ -27,10 +27,7 @@ pub(crate) fn enter(
     if *added >= agent_set_max() {
         let oldest = writes.bytes(Table::Members, &slot)?;
         let oldest = oldest.and_then(|bytes| bytes.try_into().ok());
-        let oldest = oldest.ok_or_else(|| StoreFault::Damaged {
-            table: Table::Members,
-            key: slot.to_vec(),
-        })?;
+        let oldest = oldest.ok_or_else(|| Table::Members.damaged(&slot))?;
         sets::remove(writes, set, agent, Member(oldest));
     }
 

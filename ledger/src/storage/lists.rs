@@ -5,7 +5,8 @@
 //! range than it returns. No verdict reads these indexes; they are derived from the entries alone.
 
 use crate::storage::key::{self, RowKey};
-use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::scan;
+use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Which list.
@@ -117,19 +118,12 @@ pub(crate) fn page(
                 state,
                 number: after.saturating_add(1),
             };
-            let range = KeyRange {
-                from: &from.key(),
-                to: &key::prefix_end(&from.range()),
-            };
-            for row in store.scan(Table::Listed, range, Direction::Ascending, limit)? {
+            for row in scan::page(store, Table::Listed, &from.range(), &from.key(), limit)? {
                 let number = row
                     .key
                     .last_chunk()
                     .map(|number| u64::from_be_bytes(*number));
-                let damaged = || StoreFault::Damaged {
-                    table: Table::Listed,
-                    key: row.key.clone(),
-                };
+                let damaged = || Table::Listed.damaged(&row.key);
                 found.push((number.ok_or_else(damaged)?, row.value));
             }
         }

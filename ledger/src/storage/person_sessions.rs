@@ -60,10 +60,7 @@ pub(crate) fn newest(
         )? {
             let ordinal = row.key.last_chunk().copied().map(u64::from_be_bytes);
             let listed = ordinal.zip(String::from_utf8(row.value).ok());
-            found.push(listed.ok_or(StoreFault::Damaged {
-                table: Table::Listed,
-                key: row.key,
-            })?);
+            found.push(listed.ok_or_else(|| Table::Listed.damaged(&row.key))?);
         }
     }
 

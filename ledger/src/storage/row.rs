@@ -494,10 +494,7 @@ pub(crate) fn decode<T: Message + Default>(
     key: &[u8],
     value: &[u8],
 ) -> Result<T, StoreFault> {
-    T::decode(value).map_err(|_| StoreFault::Damaged {
-        table,
-        key: key.to_vec(),
-    })
+    T::decode(value).map_err(|_| table.damaged(key))
 }
 
 /// Reads the row under `key` as its type.

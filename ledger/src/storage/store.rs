@@ -250,6 +250,14 @@ impl Table {
         Self::ALL.into_iter().find(|table| table.name() == name)
     }
 
+    /// Returns the fault for a row of this table that is missing or invalid.
+    pub(crate) fn damaged(self, key: &[u8]) -> StoreFault {
+        StoreFault::Damaged {
+            table: self,
+            key: key.to_vec(),
+        }
+    }
+
     /// Returns whether the state digest covers the rows of the table.
     pub(crate) const fn is_digested(self) -> bool {
         matches!(self.digest(), Digest::Digested)

@@ -16,6 +16,7 @@ use crate::ids::EntryIndex;
 use crate::storage::key;
 use crate::storage::row;
 use crate::storage::row_map::RowId;
+use crate::storage::scan;
 use crate::storage::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
 /// A handle to a row, present or absent, returned by `find`. Valid until the apply ends.
@@ -220,11 +221,7 @@ impl<'a> WriteSet<'a> {
         prefix: &[u8],
         limit: usize,
     ) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
-        let range = KeyRange {
-            from: prefix,
-            to: &key::prefix_end(prefix),
-        };
-        let committed = self.store.scan(table, range, Direction::Ascending, limit)?;
+        let committed = scan::first_page(&self.store, table, prefix, limit)?;
         let mut rows: BTreeMap<_, _> = committed
             .into_iter()
             .map(|row| (row.key, row.value))
@@ -253,11 +250,7 @@ impl<'a> WriteSet<'a> {
         from: &[u8],
         limit: usize,
     ) -> Result<Vec<Vec<u8>>, StoreFault> {
-        let range = KeyRange {
-            from,
-            to: &key::prefix_end(&[]),
-        };
-        let committed = self.store.scan(table, range, Direction::Ascending, limit)?;
+        let committed = scan::page(&self.store, table, &[], from, limit)?;
         let mut keys: BTreeSet<_> = committed.into_iter().map(|row| row.key).collect();
 
         let memory = self.memory.borrow();
@@ -273,13 +266,7 @@ impl<'a> WriteSet<'a> {
         prefix: &[u8],
         limit: usize,
     ) -> Result<BTreeSet<Vec<u8>>, StoreFault> {
-        let range = KeyRange {
-            from: prefix,
-            to: &key::prefix_end(prefix),
-        };
-        let committed = self
-            .store
-            .scan(Table::Members, range, Direction::Ascending, limit)?;
+        let committed = scan::first_page(&self.store, Table::Members, prefix, limit)?;
 
         let memory = self.memory.borrow();
         let rows = memory.of(Table::Members);

@@ -10,10 +10,8 @@ use std::ops::Bound;
 
 use crate::crypto::frontier::Frontier;
 use crate::crypto::hash::{ContentHash, Hash};
-use crate::storage::key;
-use crate::storage::store::{
-    CALLS, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, is_inherited,
-};
+use crate::storage::scan;
+use crate::storage::store::{CALLS, Changes, Row, Store, StoreFault, Table, is_inherited};
 
 const ROWS_AT_ONCE: usize = 128;
 
@@ -137,15 +135,7 @@ pub(super) fn chunk(
     let mut rows = Vec::new();
     let mut from = first.clone();
     loop {
-        let page = store.scan(
-            *table,
-            KeyRange {
-                from: &from,
-                to: &key::prefix_end(&[]),
-            },
-            Direction::Ascending,
-            ROWS_AT_ONCE,
-        )?;
+        let page = scan::page(store, *table, &[], &from, ROWS_AT_ONCE)?;
         let Some(last) = page.last() else {
             return Ok((rows, None));
         };

@@ -23,7 +23,7 @@ use crate::reads::listing;
 use crate::state::log::{Log, next_kept_from};
 use crate::storage::key::{self, RowKey};
 use crate::storage::row::{self, HeadRow};
-use crate::storage::scan::{each_row, each_row_under};
+use crate::storage::scan::{self, each_row, each_row_under};
 use crate::storage::session_scope;
 use crate::storage::sets::{self, IntentAllowed};
 use crate::storage::store::{CALLS, Direction, KeyRange, Row, Store, StoreFault, Table};
@@ -120,11 +120,7 @@ impl StartingState {
             from = read.next().map_or(kept.clone(), |row| row.key.min(kept));
         }
 
-        let range = KeyRange {
-            from: &from,
-            to: &key::prefix_end(&[]),
-        };
-        let mut rows = ended.scan(table, range, Direction::Ascending, ROWS_AT_ONCE)?;
+        let mut rows = scan::page(ended, table, &[], &from, ROWS_AT_ONCE)?;
         let next = rows.last().map(after);
         rows.retain(|row| {
             !self.sweep.drops(table, &row.key, &row.value)
@@ -269,7 +265,7 @@ fn event_at(state: &impl Store, index: u64) -> Result<Option<RecordedEvent>, Sto
         return Ok(None);
     };
 
-    let session = event.session.as_ref().map_or("", |it| &it.session_id);
+    let session = event.session_id();
     let scope = session_scope::read(state, &facts_tenant(&event), session)?;
     let verdict = core.decision.unwrap_or_default().verdict();
     Ok(Some(RecordedEvent {

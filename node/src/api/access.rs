@@ -5,7 +5,7 @@
 
 pub(crate) mod console;
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use proofline_ledger::{
     StoreFault,
@@ -375,13 +375,15 @@ impl Rpc {
 }
 
 /// The authenticated caller.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Caller {
     /// A local caller, on a listener that was started without TLS. Holds every role.
+    #[display("loopback")]
     Loopback,
     /// The holder of a client certificate, by its SPIFFE id.
     Certified(Arc<str>),
     /// A console's certificate, calling for a person. Only its role CONSOLE counts.
+    #[display("{console} for {} {}", person.issuer, person.subject)]
     Named {
         /// The SPIFFE id.
         console: Arc<str>,
@@ -405,18 +407,6 @@ impl Caller {
     }
 }
 
-impl fmt::Display for Caller {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Loopback => out.write_str("loopback"),
-            Self::Certified(spiffe_id) => out.write_str(spiffe_id),
-            Self::Named { console, person } => {
-                write!(out, "{console} for {} {}", person.issuer, person.subject)
-            }
-        }
-    }
-}
-
 /// The tenant that a call is about.
 #[derive(Clone, Copy, Debug)]
 pub enum TenantScope<'a> {
@@ -432,7 +422,15 @@ pub enum TenantScope<'a> {
     Everything,
 }
 
-impl TenantScope<'_> {
+impl<'a> TenantScope<'a> {
+    /// Returns the scope of a request in which `*` names all tenants.
+    pub(crate) fn of(tenant: &'a str) -> Self {
+        match tenant {
+            "*" => Self::Everything,
+            _ => Self::Tenant(tenant),
+        }
+    }
+
     fn held(self, state: &StateDb, spiffe_id: &str, role: Role) -> Result<RoleHeld, StoreFault> {
         let tenant = match self {
             Self::Tenant(tenant) | Self::OwnerTenant(Some(tenant)) => tenant,

@@ -97,6 +97,11 @@ impl NodeContext {
         Ok(check_role(&self.state.view(), caller, rpc, scope)?)
     }
 
+    /// Checks the caller's role for the tenant that a request names.
+    fn check_tenant(&self, caller: &Caller, rpc: Rpc, tenant: &str) -> Result<(), Status> {
+        self.check_role(caller, rpc, TenantScope::Tenant(tenant))
+    }
+
     /// A node without the genesis entry knows no roles yet, which must not look like a denial.
     fn check_begun(&self) -> Result<(), Status> {
         if self.has_begun() {
@@ -105,6 +110,11 @@ impl NodeContext {
             Err(status::refusal_status(&Refusal::NotBegun))
         }
     }
+}
+
+/// Splits a request into its caller and its message.
+fn authenticate<T>(request: Request<T>) -> Result<(Caller, T), Status> {
+    Ok((caller(&request)?, request.into_inner()))
 }
 
 /// Returns the caller, as authenticated by the listener.

@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use itertools::Itertools as _;
 use proofline_ledger::{LogTree, StoreFault, TreeSize, cosigners, listing};
 use proofline_proto::peer::PublishedCheckpoint;
 use proofline_verifier::{
@@ -119,11 +120,7 @@ impl CheckpointGossip {
     /// Sends a checkpoint to every other member and returns the checkpoints of those that respond
     /// in time.
     async fn exchange_checkpoints(&self, note: &[u8], timeout: Duration) -> Vec<(u64, Vec<u8>)> {
-        let others = self
-            .peers
-            .members()
-            .into_keys()
-            .filter(|node| *node != self.peers.node_id());
+        let others = self.peers.others();
         let exchanges = others.map(|node| {
             let shown = PublishedCheckpoint {
                 checkpoint: note.to_vec(),
@@ -230,11 +227,7 @@ fn listed(names: &BTreeSet<String>) -> String {
     if names.is_empty() {
         "nobody".to_owned()
     } else {
-        names
-            .iter()
-            .map(String::as_str)
-            .collect::<Vec<_>>()
-            .join(", ")
+        names.iter().join(", ")
     }
 }
 

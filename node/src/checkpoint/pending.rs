@@ -1,10 +1,8 @@
 //! Peers' checkpoints that this node cannot compare with its own tree yet.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
+use parking_lot::Mutex;
 use proofline_ledger::TreeSize;
 
 /// Checkpoints larger than this node's tree, kept until they can be compared. For each member it
@@ -18,7 +16,7 @@ type NotesBySize = BTreeMap<TreeSize, Vec<u8>>;
 
 impl PendingCheckpoints {
     pub(crate) fn keep(&self, shown_by: u64, size: TreeSize, note: Vec<u8>) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let of_member = all.entry(shown_by).or_default();
         of_member.entry(size).or_insert(note);
         let between = of_member
@@ -30,7 +28,7 @@ impl PendingCheckpoints {
     }
 
     pub(crate) fn take(&self) -> Vec<(u64, Vec<u8>)> {
-        let all = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let all = std::mem::take(&mut *self.0.lock());
         all.into_iter()
             .flat_map(|(node, notes)| notes.into_values().map(move |note| (node, note)))
             .collect()

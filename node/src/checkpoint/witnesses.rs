@@ -7,12 +7,13 @@
 
 use std::{
     fmt::Write as _,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use proofline_ledger::{Endpoint, LogTree, Scheme, StoreFault, TreeSize, signed};
 use proofline_proto::backoff::Backoff;
 use proofline_verifier::{
@@ -318,7 +319,7 @@ impl Witnesses {
         tree: SignedTree,
         note: &SignedNote,
     ) -> Option<NoteSignature> {
-        let mut status = *known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut status = *known.lock();
         // The last checkpoint of a log has no later one that could make up for it.
         if status.is_backing_off(tree.size, Instant::now()) && !is_last(state, tree) {
             return None;
@@ -361,7 +362,7 @@ impl Witnesses {
         };
 
         self.metrics.witnesses.count(&name, cosigned.is_some());
-        *known.lock().unwrap_or_else(PoisonError::into_inner) = status;
+        *known.lock() = status;
         cosigned
     }
 

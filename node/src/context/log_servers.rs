@@ -2,10 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use proofline_proto::v1;
 
 const ANNOUNCEMENT_TTL: Duration = Duration::from_mins(1);
@@ -40,7 +41,7 @@ impl LogServers {
     }
 
     fn unexpired(&self) -> MutexGuard<'_, Announcements> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         known.retain(|_, announced| announced.elapsed() < ANNOUNCEMENT_TTL);
         known
     }

@@ -1,10 +1,8 @@
 //! Concurrency limits for slow requests.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
+use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -97,7 +95,7 @@ impl QueryLimiter {
         let permit = Arc::clone(&self.permits)
             .try_acquire_owned()
             .map_err(|_| QueryLimitError::Total { places: self.limit })?;
-        let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut readers = self.readers.lock();
         let given = readers.entry(reader.to_owned()).or_default();
         if *given >= self.limit_per_reader {
             return Err(QueryLimitError::PerReader {
@@ -116,11 +114,7 @@ impl QueryLimiter {
 
 impl Drop for QueryPermit {
     fn drop(&mut self) {
-        let mut readers = self
-            .limiter
-            .readers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut readers = self.limiter.readers.lock();
         if let Some(given) = readers.get_mut(&self.reader) {
             *given -= 1;
             if *given == 0 {

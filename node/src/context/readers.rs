@@ -2,9 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
 
 /// How long a reader stays cached. The ledger records at most one entry an hour.
 const CACHE_TTL: Duration = Duration::from_mins(5);
@@ -20,14 +22,13 @@ impl RecentReaderCache {
     pub(crate) fn knows(&self, reading: &(String, String)) -> bool {
         self.0
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .get(reading)
             .is_some_and(|at| at.elapsed() < CACHE_TTL)
     }
 
     /// Caches a reader, and returns whether it was absent.
     pub(crate) fn is_new(&self, reader: String, purpose: String) -> bool {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         known.retain(|_, at| at.elapsed() < CACHE_TTL);
         if known.len() >= CACHE_CAPACITY {
             known.clear();

@@ -1,11 +1,9 @@
 //! Tracks whether callers wait for this node to apply an entry. If so, the leader must notify it of
 //! each commit at once.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long after a caller the next one is expected.
@@ -17,13 +15,12 @@ pub struct ApplyWaiters(Arc<Mutex<Option<Instant>>>);
 
 impl ApplyWaiters {
     pub(crate) fn note(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.0.lock() = Some(Instant::now());
     }
 
     pub(crate) fn are_expected(&self) -> bool {
         self.0
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .is_some_and(|last| last.elapsed() < EXPECTED_FOR)
     }
 }

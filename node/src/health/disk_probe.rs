@@ -5,9 +5,11 @@ use std::{
     io,
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
 
 const FILE: &str = "disk-probe";
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -37,12 +39,12 @@ impl DiskProbe {
     /// Never returns.
     pub(crate) async fn run(self, data_dir: PathBuf) {
         loop {
-            self.lock().begun = Some(Instant::now());
+            self.0.lock().begun = Some(Instant::now());
             let path = data_dir.join(FILE);
             let written = tokio::task::spawn_blocking(move || write(&path))
                 .await
                 .unwrap_or_else(|error| Err(error.into()));
-            *self.lock() = ProbeState {
+            *self.0.lock() = ProbeState {
                 begun: None,
                 error: written.err().map(|error| error.to_string()),
             };
@@ -52,7 +54,7 @@ impl DiskProbe {
     }
 
     pub(crate) fn state(&self) -> DiskState {
-        match &*self.lock() {
+        match &*self.0.lock() {
             ProbeState {
                 error: Some(error), ..
             } => DiskState::Failed(error.clone()),
@@ -61,10 +63,6 @@ impl DiskProbe {
             } => DiskState::Syncing(begun.elapsed()),
             ProbeState { .. } => DiskState::Idle,
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ProbeState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

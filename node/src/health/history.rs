@@ -2,10 +2,11 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use proofline_ledger::TreeSize;
 
 use super::CHECKPOINT_TIMEOUT;
@@ -27,7 +28,7 @@ pub struct ProgressHistory(Arc<Mutex<VecDeque<(Instant, ProgressSample)>>>);
 
 impl ProgressHistory {
     pub(crate) fn push(&self, now: Instant, sample: ProgressSample) {
-        let mut samples = self.lock();
+        let mut samples = self.0.lock();
         samples.push_back((now, sample));
         while samples
             .get(1)
@@ -39,18 +40,15 @@ impl ProgressHistory {
 
     /// Returns the newest sample of at least this age.
     pub(crate) fn before(&self, now: Instant, age: Duration) -> Option<ProgressSample> {
-        self.lock()
+        self.0
+            .lock()
             .iter()
             .rfind(|(at, _)| now.duration_since(*at) >= age)
             .map(|(_, sample)| *sample)
     }
 
     pub(crate) fn oldest(&self) -> Option<ProgressSample> {
-        self.lock().front().map(|(_, sample)| *sample)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(Instant, ProgressSample)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().front().map(|(_, sample)| *sample)
     }
 }
 

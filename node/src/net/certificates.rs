@@ -11,14 +11,10 @@
 mod chain;
 mod store;
 
-use std::{
-    io,
-    path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
+use parking_lot::{Mutex, MutexGuard};
 use proofline_proto::{
     durable,
     v1::{Certificate, EndingCertificate},
@@ -206,7 +202,7 @@ impl Certificates {
 
     fn store(&self) -> MutexGuard<'_, Option<CertificateStore>> {
         // A panicked thread leaves the store consistent: files are replaced, never modified.
-        self.0.store.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.store.lock()
     }
 
     fn opened<'a>(

@@ -1,11 +1,9 @@
 //! Limits the dropped payloads that a collector uploads for approvers. The ledger's quota does not
 //! count them.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::BTreeMap;
 
+use parking_lot::Mutex;
 use proofline_ledger::{
     Refusal,
     limits::{PAYLOAD_BYTES_MAX, PAYLOAD_BYTES_PER_HOUR_DEFAULT},
@@ -34,7 +32,7 @@ impl ApprovalQuota {
             collector.payload_bytes_per_hour
         };
         let limit = (quota / QUOTA_DIVISOR).max(PAYLOAD_BYTES_MAX as u64);
-        let mut guard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = self.0.lock();
         if guard.0 != now_unix_s / HOUR_S {
             *guard = (now_unix_s / HOUR_S, BTreeMap::new());
         }

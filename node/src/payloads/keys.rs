@@ -83,17 +83,8 @@ pub(super) struct SubjectKeyFiles {
 impl SubjectKeyFiles {
     /// On return: the directory exists, accessible only to this user.
     pub(super) fn open(root: PathBuf) -> Result<Self, VaultError> {
-        let failed = |source| VaultError::File {
-            action: "creating",
-            path: root.clone(),
-            source,
-        };
-        private_directory(&root).map_err(failed)?;
-        let total = count_files(&root).map_err(|source| VaultError::File {
-            action: "listing",
-            path: root.clone(),
-            source,
-        })?;
+        private_directory(&root).map_err(VaultError::file("creating", &root))?;
+        let total = count_files(&root).map_err(VaultError::file("listing", &root))?;
         Ok(Self {
             root,
             total: AtomicU64::new(total),
@@ -128,11 +119,7 @@ impl SubjectKeyFiles {
         SystemRandom::new()
             .fill(&mut bytes[..])
             .map_err(|_| VaultError::Randomness)?;
-        write_private(&path, &bytes[..]).map_err(|source| VaultError::File {
-            action: "writing",
-            path,
-            source,
-        })?;
+        write_private(&path, &bytes[..]).map_err(VaultError::file("writing", &path))?;
         self.total.fetch_add(1, Ordering::Relaxed);
         SubjectKey::new(&bytes[..]).ok_or(VaultError::Damaged {
             what: "a key that was just drawn",
@@ -157,22 +144,14 @@ impl SubjectKeyFiles {
             }
             durable::overwrite_with_zeros(&path)
                 .and_then(|()| fs::remove_file(&path))
-                .map_err(|source| VaultError::File {
-                    action: "destroying",
-                    path,
-                    source,
-                })?;
+                .map_err(VaultError::file("destroying", &path))?;
             destroyed += 1;
         }
         if destroyed > 0 {
             // Only the writer thread changes it.
             self.total
                 .store(self.total().saturating_sub(destroyed), Ordering::Relaxed);
-            durable::sync_directory(&directory).map_err(|source| VaultError::File {
-                action: "syncing",
-                path: directory,
-                source,
-            })?;
+            durable::sync_directory(&directory).map_err(VaultError::file("syncing", &directory))?;
         }
         Ok(destroyed)
     }
@@ -191,11 +170,7 @@ impl SubjectKeyFiles {
     fn list(&self, subject: &[u8; 32]) -> Result<Vec<(PathBuf, Option<u64>)>, VaultError> {
         let directory = self.directory(subject);
         let prefix = OsString::from(hex::encode(subject));
-        let failed = |source| VaultError::File {
-            action: "listing",
-            path: directory.clone(),
-            source,
-        };
+        let failed = VaultError::file("listing", &directory);
         let listed = match fs::read_dir(&directory) {
             Ok(listed) => listed,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

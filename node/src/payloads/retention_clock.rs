@@ -4,11 +4,9 @@
 //! long downtime from a clock that was wrong at its start, so a jump ahead counts only after a
 //! pause in which operators can notice it.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use prost::Message;
 
 use crate::time::{self, nanos};
@@ -59,7 +57,7 @@ impl RetentionClock {
 
     /// Starts the clock at a time that is known to have passed, unless it runs already.
     pub fn start_at(&self, unix_ns: u64) {
-        self.lock().get_or_insert_with(|| RunningClock {
+        self.0.lock().get_or_insert_with(|| RunningClock {
             row: RetentionClockRow::at(unix_ns),
             uptime_ns: time::uptime_ns(),
         });
@@ -67,7 +65,7 @@ impl RetentionClock {
 
     /// Sets the clock to the node's, which an operator has found right.
     pub(crate) fn accept(&self) {
-        *self.lock() = Some(RunningClock {
+        *self.0.lock() = Some(RunningClock {
             row: RetentionClockRow::at(time::unix_ns()),
             uptime_ns: time::uptime_ns(),
         });
@@ -88,7 +86,7 @@ impl RetentionClock {
     }
 
     pub(super) fn read(&self) -> Option<RetentionClockRow> {
-        let mut running = self.lock();
+        let mut running = self.0.lock();
         let running = running.as_mut()?;
 
         let uptime_ns = time::uptime_ns().max(running.uptime_ns);
@@ -97,10 +95,6 @@ impl RetentionClock {
             .advance(uptime_ns - running.uptime_ns, time::unix_ns());
         running.uptime_ns = uptime_ns;
         Some(running.row)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<RunningClock>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

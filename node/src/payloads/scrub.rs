@@ -92,12 +92,7 @@ impl PayloadRepair {
             .blocking(move |vault, state| vault.only_damaged(state, payloads))
             .await?;
 
-        for node in self
-            .peers
-            .members()
-            .into_keys()
-            .filter(|node| *node != self.peers.node_id())
-        {
+        for node in self.peers.others() {
             let mut unasked = std::mem::take(&mut left);
             while !unasked.is_empty() {
                 let count = batch_len(

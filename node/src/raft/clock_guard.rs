@@ -8,7 +8,6 @@
 
 use std::{
     collections::BTreeMap,
-    fmt,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -98,7 +97,8 @@ struct ClockOffsetSample {
 
 /// The time source for group timestamps: the system clock in a node, a fake one in a simulation.
 /// Clones share the source.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("WallClock({})", self.now().0)]
 pub struct WallClock(Arc<dyn Fn() -> UnixNanos + Send + Sync>);
 
 impl WallClock {
@@ -118,12 +118,6 @@ impl WallClock {
     #[must_use]
     pub fn now(&self) -> UnixNanos {
         (self.0)()
-    }
-}
-
-impl fmt::Debug for WallClock {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "WallClock({})", self.now().0)
     }
 }
 

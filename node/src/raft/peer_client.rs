@@ -117,6 +117,12 @@ impl Peers {
             .collect()
     }
 
+    /// Returns the ids of the members but this node.
+    pub(crate) fn others(&self) -> impl Iterator<Item = u64> + use<> {
+        let own = self.node_id;
+        self.members().into_keys().filter(move |node| *node != own)
+    }
+
     /// Forwards a submission to the leader.
     ///
     /// # Errors

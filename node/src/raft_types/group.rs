@@ -1,7 +1,4 @@
-use std::{
-    fmt,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -14,7 +11,9 @@ use serde::{Deserialize, Serialize};
 /// Cloning is cheap, and clones share the parsed form, so that each batch is hashed and checked
 /// once per node: by the node that received it from its client when it is proposed, elsewhere when
 /// it arrives from the leader. Only the bytes are replicated; they alone decide.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, derive_more::Debug, derive_more::Display)]
+#[display("{self:?}")]
+#[debug("Group({} bytes)", bytes.len())]
 #[serde(from = "Vec<u8>", into = "Vec<u8>")]
 pub struct Group {
     bytes: Bytes,
@@ -85,17 +84,5 @@ impl From<Group> for Vec<u8> {
 impl PartialEq for Group {
     fn eq(&self, other: &Self) -> bool {
         self.bytes == other.bytes
-    }
-}
-
-impl fmt::Display for Group {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self, out)
-    }
-}
-
-impl fmt::Debug for Group {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "Group({} bytes)", self.bytes.len())
     }
 }

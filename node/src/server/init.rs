@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use itertools::Itertools as _;
 use proofline_proto::durable;
 
 use super::NodeError;
@@ -54,10 +55,7 @@ pub fn initialise(config: &Config, founding: InitMode) -> Result<String, NodeErr
         }
     }
 
-    let file_error = |source| DataDirError::File {
-        path: dir.root().to_owned(),
-        source,
-    };
+    let file_error = DataDirError::file(dir.root());
     if founding == InitMode::Bootstrap {
         let marker = dir.root().join(BOOTSTRAP);
         durable::replace(&marker, b"founds the cluster at its first start\n")
@@ -80,15 +78,12 @@ fn init_report(config: &Config, founding: InitMode, is_new: bool) -> String {
     };
     let next = match founding {
         InitMode::Bootstrap => {
-            let members: Vec<String> = config
+            let members = config
                 .members
                 .iter()
-                .map(|member| member.node_id.to_string())
-                .collect();
-            format!(
-                "Its first start founds a new cluster of the nodes {}.",
-                members.join(", ")
-            )
+                .map(|member| member.node_id)
+                .join(", ");
+            format!("Its first start founds a new cluster of the nodes {members}.")
         }
         InitMode::Join => {
             format!("It waits to be added to its cluster: `proofline cluster node add {id}`.")
@@ -134,10 +129,7 @@ pub(super) async fn bootstrap_cluster(
     log.found(members.collect()).await?;
 
     // A crash before this point leaves the marker, and the next start finds the work done.
-    let failed = |source| DataDirError::File {
-        path: marker.clone(),
-        source,
-    };
+    let failed = DataDirError::file(&marker);
     std::fs::remove_file(&marker).map_err(failed)?;
     durable::sync_directory(root).map_err(failed)?;
     Ok(true)

@@ -25,34 +25,23 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const RAFT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) async fn stop(handles: ShutdownHandles) {
-    let ShutdownHandles {
-        clients,
-        core,
-        listening,
-        proposing,
-        peer_listener,
-        tasks,
-        context,
-        threads,
-    } = handles;
-
     // Clients go first, so that their calls in flight can still be answered.
-    clients.cancel();
-    for listener in listening {
+    handles.clients.cancel();
+    for listener in handles.listening {
         join_or_abort(listener).await;
     }
 
-    core.cancel();
-    join_or_abort(proposing).await;
+    handles.core.cancel();
+    join_or_abort(handles.proposing).await;
 
     // An error means that Raft had stopped already, and a timeout that the disk hangs.
-    drop(tokio::time::timeout(RAFT_SHUTDOWN_TIMEOUT, context.raft.shutdown()).await);
-    context.state.view().stop_sweeping();
-    join_or_abort(peer_listener).await;
+    drop(tokio::time::timeout(RAFT_SHUTDOWN_TIMEOUT, handles.context.raft.shutdown()).await);
+    handles.context.state.view().stop_sweeping();
+    join_or_abort(handles.peer_listener).await;
 
-    drop(context);
-    drop(tokio::time::timeout(DRAIN_TIMEOUT, tasks.join()).await);
-    join_threads(threads).await;
+    drop(handles.context);
+    drop(tokio::time::timeout(DRAIN_TIMEOUT, handles.tasks.join()).await);
+    join_threads(handles.threads).await;
 }
 
 /// Waits for a task, and aborts it after the drain timeout, so that an open client stream cannot

@@ -53,7 +53,7 @@ impl Storage {
     ) -> Result<Self, NodeError> {
         let dir = DataDir::open(&config.data_dir, identity(config))?;
         divergence_record::check(dir.root())?;
-        let directories = open_directories(&dir)?;
+        let directories = DirectoryIds::open(dir.root()).map_err(DataDirError::file(dir.root()))?;
         let signed = SignedTreeFile::open(&dir.root().join(SIGNED_TREE))?;
         let others: Vec<_> = config.other_members().map(|it| it.node_id).collect();
         let history = HistoryFile::open(dir.root(), &others)?;
@@ -231,13 +231,6 @@ impl Storage {
     }
 }
 
-fn open_directories(dir: &DataDir) -> Result<DirectoryIds, DataDirError> {
-    DirectoryIds::open(dir.root()).map_err(|source| DataDirError::File {
-        path: dir.root().to_owned(),
-        source,
-    })
-}
-
 /// Opens the payload store, and applies every known erasure before any request is served.
 fn open_payloads(
     config: &Config,
@@ -248,11 +241,9 @@ fn open_payloads(
     let vault = Vault::open(&dir.payloads(), config.payload_reserve)?;
     let (writer, payloads) = PayloadWriter::open(vault, state.clone(), failures)?;
 
-    let thread = writer.start().map_err(|source| VaultError::File {
-        action: "starting a thread over",
-        path: dir.payloads(),
-        source,
-    })?;
+    let thread = writer
+        .start()
+        .map_err(VaultError::file("starting a thread over", &dir.payloads()))?;
     Ok((payloads, thread))
 }
 

@@ -10,10 +10,11 @@ use std::{
     fmt, io,
     ops::Range,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use proofline_backup::{Address, BackedUpLog, Manifests, Objects, Segment, payloads::BackupFiles};
 use proofline_proto::{logs, v1};
 use prost::Message;

@@ -6,9 +6,10 @@ use std::{
     collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use proofline_proto::{durable, v1::BackupRecord};
 use tokio::sync::watch;
 
@@ -46,7 +47,7 @@ impl BackupRecords {
 
     /// Keeps the larger size of each backup. Blocks on disk I/O.
     pub(crate) fn merge(&self, others: impl IntoIterator<Item = BackupRecord>) -> io::Result<()> {
-        let file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
+        let file = self.file.lock();
 
         let mut merged = self.all();
         merged.extend(others);

@@ -7,9 +7,10 @@ use std::{
     collections::BTreeMap,
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use proofline_proto::{
     durable,
     units::DAY_NS,
@@ -64,7 +65,7 @@ impl ClientTable {
 
     /// Adds a call, or a row of another node. Of two calls of one release, the later one counts.
     pub(crate) fn merge(&self, mut row: ClientStatus) {
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         let is_new = !rows.contains_key(&row.spiffe_id);
         let releases = rows.entry(row.spiffe_id.clone()).or_default();
 
@@ -96,7 +97,7 @@ impl ClientTable {
 
     /// Drops the holders without a role, replaced releases, and what exceeds the limit.
     pub(crate) fn prune(&self, has_role: impl Fn(&str) -> bool, now_ns: u64) {
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         for releases in rows.values_mut() {
             // A call in the future, by a clock that was wrong, would outlast every real one.
             for row in &mut *releases {
@@ -118,12 +119,12 @@ impl ClientTable {
     }
 
     pub(crate) fn all(&self) -> Vec<ClientStatus> {
-        self.rows().values().flatten().cloned().collect()
+        self.rows.lock().values().flatten().cloned().collect()
     }
 
     /// Writes the file, if the table has changed. Blocks on disk I/O.
     pub(crate) fn save(&self) -> io::Result<()> {
-        let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut file = self.file.lock();
         let stored = ClusterStatusResponse {
             clients: self.all(),
             ..ClusterStatusResponse::default()
@@ -135,10 +136,6 @@ impl ClientTable {
             file.content = content;
         }
         Ok(())
-    }
-
-    fn rows(&self) -> MutexGuard<'_, Rows> {
-        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

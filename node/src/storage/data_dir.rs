@@ -100,6 +100,16 @@ pub enum DataDirError {
     },
 }
 
+impl DataDirError {
+    /// Returns the conversion of an I/O error at `path`.
+    pub(crate) fn file(path: &Path) -> impl Fn(io::Error) -> Self + Copy {
+        move |source| Self::File {
+            path: path.to_owned(),
+            source,
+        }
+    }
+}
+
 /// Returns a hint for a permission error, which is probably not a failing disk, though only a
 /// person can tell.
 fn permission_hint(source: &io::Error) -> &'static str {
@@ -120,10 +130,7 @@ impl DataDir {
     /// # Errors
     /// [`DataDirError`] when the directory is foreign, damaged or not accessible.
     pub fn open(root: &Path, identity: NodeIdentity) -> Result<Self, DataDirError> {
-        let failed = |source| DataDirError::File {
-            path: root.to_owned(),
-            source,
-        };
+        let failed = DataDirError::file(root);
         fs::create_dir_all(root).map_err(failed)?;
         match fs::read(identity_file(root)) {
             Ok(bytes) => check(root, &identity, &bytes)?,
@@ -144,10 +151,7 @@ impl DataDir {
     /// Opens the directory of any node of a ledger.
     pub(crate) fn open_any(root: &Path, origin: &str) -> Result<Self, DataDirError> {
         let path = identity_file(root);
-        let bytes = fs::read(&path).map_err(|source| DataDirError::File {
-            path: root.to_owned(),
-            source,
-        })?;
+        let bytes = fs::read(&path).map_err(DataDirError::file(root))?;
         let found: NodeIdentity =
             serde_json::from_slice(&bytes).map_err(|error| DataDirError::Damaged {
                 path,
@@ -254,10 +258,7 @@ fn claim(root: &Path, identity: &NodeIdentity) -> Result<(), DataDirError> {
             path: root.to_owned(),
         });
     }
-    let failed = |source| DataDirError::File {
-        path: root.to_owned(),
-        source,
-    };
+    let failed = DataDirError::file(root);
     let bytes = serde_json::to_vec(identity).map_err(|error| failed(error.into()))?;
     durable::replace(&identity_file(root), &bytes).map_err(failed)
 }
@@ -276,10 +277,7 @@ impl Drop for DataDirLock {
 
 /// Locks the directory until the returned file is closed, however the process exits.
 fn lock(root: &Path) -> Result<Arc<DataDirLock>, DataDirError> {
-    let failed = |source| DataDirError::File {
-        path: root.to_owned(),
-        source,
-    };
+    let failed = DataDirError::file(root);
     let file = File::open(identity_file(root)).map_err(failed)?;
     match file.try_lock() {
         Ok(()) => Ok(Arc::new(DataDirLock(file))),

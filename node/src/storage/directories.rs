@@ -9,11 +9,12 @@ use std::{
     collections::BTreeMap,
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use proofline_proto::durable;
 use tonic::{
     Request,
@@ -133,11 +134,7 @@ impl DirectoryIds {
         let Some(named) = metadata.get(NAMED) else {
             return DirectoryMatch::This;
         };
-        let mut mistaken = self
-            .0
-            .mistaken
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut mistaken = self.0.mistaken.lock();
         if named.as_bytes() == self.own().as_bytes() {
             *mistaken = None;
             return DirectoryMatch::This;

@@ -5,9 +5,10 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use proofline_ledger::{Hash, TreeSize};
 use proofline_proto::{durable, v1};
 use serde::{Deserialize, Serialize};
@@ -82,7 +83,7 @@ impl HistoryFile {
 
     /// Returns the nodes that this one knows of without any snapshot.
     pub(crate) fn signers(&self) -> Vec<TrustedSigner> {
-        let known = self.record().signers.clone();
+        let known = self.record.lock().signers.clone();
         if !known.is_empty() {
             return known;
         }
@@ -95,7 +96,7 @@ impl HistoryFile {
     }
 
     pub(crate) fn unchecked(&self) -> Option<UncheckedHistory> {
-        self.record().unchecked
+        self.record.lock().unchecked
     }
 
     pub(crate) fn set_signers(&self, nodes: &[v1::NodeKey]) -> Result<(), SignedTreeError> {
@@ -115,10 +116,10 @@ impl HistoryFile {
 
     /// On return, the change is durable.
     fn update(&self, change: impl FnOnce(&mut HistoryRecord)) -> Result<(), SignedTreeError> {
-        let path = self.path.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut changed = self.record().clone();
+        let path = self.path.lock();
+        let mut changed = self.record.lock().clone();
         change(&mut changed);
-        if changed == *self.record() {
+        if changed == *self.record.lock() {
             return Ok(());
         }
 
@@ -127,12 +128,8 @@ impl HistoryFile {
             path: path.clone(),
             source,
         })?;
-        *self.record() = changed;
+        *self.record.lock() = changed;
         Ok(())
-    }
-
-    fn record(&self) -> MutexGuard<'_, HistoryRecord> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

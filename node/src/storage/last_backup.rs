@@ -1,13 +1,14 @@
 //! When the cluster was last backed up. The node that is told stores the time, and the others copy
 //! it from that node's status.
 
+use parking_lot::Mutex;
 use proofline_proto::durable;
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -40,7 +41,7 @@ impl LastBackup {
 
     /// Stores a time. Blocks on disk I/O.
     pub(crate) fn set(&self, unix_ns: u64) -> io::Result<()> {
-        let file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
+        let file = self.file.lock();
         if unix_ns != self.unix_ns() {
             durable::replace(&file, format!("{unix_ns}\n").as_bytes())?;
             self.unix_ns.store(unix_ns, Ordering::Relaxed);

@@ -253,7 +253,7 @@ fn fold_consistency<H: TreeHash>(
     }
 }
 
-fn expect_root<H: TreeHash>(computed: H, expected: H) -> Result<(), TreeError> {
+pub(crate) fn expect_root<H: TreeHash>(computed: H, expected: H) -> Result<(), TreeError> {
     if computed == expected {
         Ok(())
     } else {

@@ -91,50 +91,36 @@ pub(super) async fn run(
     arguments: AuditArguments,
     connect: impl FnOnce() -> Result<Connection>,
 ) -> Result<CommandOutput> {
-    let AuditArguments {
-        period,
-        from,
-        to,
-        tenant,
-        out,
-        report,
-        timestamp_roots,
-        framework,
-        sample,
-        seed,
-        payloads,
-        calls,
-        consistent_with,
-        force,
-        purpose,
-    } = arguments;
-
-    if report.as_ref() == Some(&out) {
+    if arguments.report.as_ref() == Some(&arguments.out) {
         return Err(UsageError("--out and --report name the same file").into());
     }
 
-    let window = period.map_or(
+    let window = arguments.period.map_or(
         Window {
-            from,
-            to,
+            from: arguments.from,
+            to: arguments.to,
             ..Window::default()
         },
         Window::from,
     );
-    let mut scope = scope(window.of_tenant(&tenant), &framework, sample.zip(seed))?;
-    if calls {
+    let mut scope = scope(
+        window.of_tenant(&arguments.tenant),
+        &arguments.framework,
+        arguments.sample.zip(arguments.seed),
+    )?;
+    if arguments.calls {
         add_calls(&mut scope);
     }
 
     let options = ExportOptions {
-        purpose,
-        out,
-        payloads,
-        force,
+        purpose: arguments.purpose,
+        out: arguments.out,
+        payloads: arguments.payloads,
+        force: arguments.force,
         empty_is_fine: true,
-        consistent_with,
-        report,
-        timestamp_roots,
+        consistent_with: arguments.consistent_with,
+        report: arguments.report,
+        timestamp_roots: arguments.timestamp_roots,
     };
     Ok(export(scope, &options, &connect()?).await?.0)
 }

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
+use itertools::Itertools as _;
 use proofline_proto::v1::{self, command::Action};
 use proofline_views::{
     self as views, Connection, Listing, describe,
@@ -175,27 +176,19 @@ pub(super) async fn run(
             submit(Action::OpenIncident(open), &signing, connection).await
         }
         IncidentCommand::Advance(arguments) => {
-            let AdvanceArguments {
-                id,
-                stage,
-                tenant,
-                cause,
-                note,
-                containment,
-                signing,
-            } = *arguments;
-
             let step = v1::AdvanceIncident {
-                tenant_id: tenant,
-                incident_id: id,
-                stage: v1::IncidentStage::from(stage).into(),
-                cause: cause
+                tenant_id: arguments.tenant,
+                incident_id: arguments.id,
+                stage: v1::IncidentStage::from(arguments.stage).into(),
+                cause: arguments
+                    .cause
                     .map_or(v1::IncidentCause::Unspecified, Into::into)
                     .into(),
-                note,
-                containment_ids: containment,
+                note: arguments.note,
+                containment_ids: arguments.containment,
             };
-            submit(Action::AdvanceIncident(step), &signing, connection).await
+            let action = Action::AdvanceIncident(step);
+            submit(action, &arguments.signing, connection).await
         }
         IncidentCommand::Scope {
             id,
@@ -273,12 +266,7 @@ fn row(incident: &Incident) -> [String; 9] {
             .next_stage()
             .map_or_else(String::new, describe::incident_stage),
         incident.deadline().map_or_else(String::new, describe::time),
-        incident
-            .containments
-            .iter()
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join(" "),
+        incident.containments.iter().join(" "),
         incident.missed_deadlines.join(" "),
     ]
 }

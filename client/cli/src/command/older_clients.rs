@@ -1,7 +1,6 @@
 //! Names the clients that may not read what a command is about to put into the log.
 
 use anyhow::{Result, anyhow, ensure};
-use proofline_client::Link;
 use proofline_proto::v1;
 use proofline_verifier::escape;
 use proofline_views::{Connection, cluster::clients, error::could_not_check};
@@ -10,14 +9,10 @@ use crate::prompt;
 
 /// Returns the table of clients. If it cannot be read, this warns and returns no client.
 pub(super) async fn read(connection: &Connection) -> Vec<v1::ClientStatus> {
-    let call = |link: Link| async move {
-        link.control_api()
-            .cluster_status(v1::ClusterStatusRequest {})
-            .await
-    };
+    let request = v1::ClusterStatusRequest {};
 
     // Signing into a file also works offline.
-    let error = match connection.with_short_timeout().client.call(call).await {
+    let error = match connection.with_short_timeout().client.send(&request).await {
         Ok(status) if !status.clients.is_empty() => return status.clients,
         Ok(_) => anyhow!("the node does not report them"),
         Err(error) => error.into(),

@@ -3,6 +3,7 @@
 use std::{fs, path::Path};
 
 use anyhow::{Context as _, Result};
+use itertools::Itertools as _;
 use proofline_client::{IfExists, write_file};
 use proofline_proto::{logs, shell::quote, v1};
 use proofline_verifier::decode_canonical;
@@ -88,14 +89,7 @@ pub(super) fn in_words(command: &CommandFile) -> Result<String> {
         ),
         ("lost", lost_entries(loss)),
         ("set aside", format!("{} entries", loss.set_aside)),
-        (
-            "lost nodes",
-            loss.lost_nodes
-                .iter()
-                .map(ToString::to_string)
-                .collect::<Vec<_>>()
-                .join(", "),
-        ),
+        ("lost nodes", loss.lost_nodes.iter().join(", ")),
         (
             "successor",
             verifier_key(&order.successor_origin, &order.log_public_key)?,

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use clap::Subcommand;
+use itertools::Itertools as _;
 use proofline_client::LinkName;
 use proofline_proto::v1;
 use proofline_verifier::{escape, rfc3339_of_nanoseconds};
@@ -342,12 +343,7 @@ fn authority(report: &AuthorityReport) -> String {
         } else {
             rfc3339_of_nanoseconds(credential.not_after_unix_ns.0)
         };
-        let scopes = credential
-            .scopes
-            .iter()
-            .cloned()
-            .collect::<Vec<_>>()
-            .join(" ");
+        let scopes = credential.scopes.iter().join(" ");
         let used = credential.first_used.zip(credential.last_used).map_or_else(
             || "never".to_owned(),
             |(first, last)| format!("{first} to {last}"),
@@ -371,7 +367,7 @@ fn authority(report: &AuthorityReport) -> String {
 }
 
 fn access(report: &AccessReport) -> String {
-    let purposes = report.purposes.iter().map(|purpose| {
+    let mut purposes = report.purposes.iter().map(|purpose| {
         format!(
             "{}{}",
             escape(&purpose.id),
@@ -382,7 +378,7 @@ fn access(report: &AccessReport) -> String {
             }
         )
     });
-    let mut text = match purposes.collect::<Vec<_>>().join(", ").as_str() {
+    let mut text = match purposes.join(", ").as_str() {
         "" => "purposes: none\n".to_owned(),
         listed => format!("purposes: {listed}\n"),
     };
@@ -534,12 +530,7 @@ fn devices(all: &[Device]) -> String {
 
 fn collector_gaps(report: &CollectorReport) -> String {
     let rows = report.epochs.iter().map(|epoch_report| {
-        let missing = epoch_report
-            .missing
-            .iter()
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join(" ");
+        let missing = epoch_report.missing.iter().join(" ");
         let end = if epoch_report.closed {
             "closed"
         } else {

@@ -7,8 +7,8 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use proofline_client::{
-    CallError, Client, CommandError, CommandReceipt, Link, ProofError, ProvenEntry, Reason,
-    RetryPolicy, Signatory, sign_command,
+    CallError, Client, CommandError, CommandReceipt, ProofError, ProvenEntry, Reason, RetryPolicy,
+    Signatory, sign_command,
 };
 use proofline_proto::{
     clock, logs,
@@ -400,12 +400,8 @@ async fn registers_second_node(command: &SignedCommand, connection: &Connection)
     else {
         return false;
     };
-    let call = |link: Link| async move {
-        link.control_api()
-            .cluster_status(v1::ClusterStatusRequest {})
-            .await
-    };
-    let status = connection.with_short_timeout().client.call(call).await;
+    let request = v1::ClusterStatusRequest {};
+    let status = connection.with_short_timeout().client.send(&request).await;
     status.is_ok_and(
         |status| matches!(status.nodes.as_slice(), [only] if only.node_id != new.node_id),
     )

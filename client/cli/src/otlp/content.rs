@@ -52,10 +52,7 @@ impl PayloadStore {
         event: &v1::Event,
         content: &[Content],
     ) -> Result<(), ContentError> {
-        let session = event
-            .session
-            .as_ref()
-            .map_or("", |session| session.session_id.as_str());
+        let session = event.session_id();
         let path = self.directory.join(format!("{}.jsonl", file_name(session)));
         let mut lines = String::new();
         for part in content {

@@ -262,12 +262,7 @@ fn actor(at: &RequestContext, entry: &LogEntry) -> Result<v1::Target> {
         .filter(|event| event.tenant_id == at.tenant)
         .context("the entry is not an event or a containment of this tenant")?;
 
-    let agent = || {
-        Some(at.target(
-            TargetKind::Agent,
-            &event.attribution.as_ref()?.agent.as_ref()?.agent_id,
-        ))
-    };
+    let agent = || Some(at.target(TargetKind::Agent, &event.agent()?.agent_id));
 
     entry
         .session

@@ -206,11 +206,7 @@ fn collector(at: Option<&v1::BatchPosition>) -> &str {
 }
 
 fn agent(event: &v1::Event) -> v1::Agent {
-    event
-        .attribution
-        .as_ref()
-        .and_then(|attribution| attribution.agent.clone())
-        .unwrap_or_default()
+    event.agent().cloned().unwrap_or_default()
 }
 
 fn action(decided: Verdict) -> Value {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use proofline_client::{Client, IfExists, Link, RetryPolicy, write_file};
+use proofline_client::{Client, IfExists, RetryPolicy, write_file};
 use proofline_proto::v1;
 
 use super::{CaStep, describe};
@@ -125,12 +125,7 @@ impl Renewal {
         client: &Client,
         report: &mut impl FnMut(CaStep),
     ) -> Result<()> {
-        let call = |link: Link| async move {
-            link.control_api()
-                .cluster_status(v1::ClusterStatusRequest {})
-                .await
-        };
-        let members = match client.call(call).await {
+        let members = match client.send(&v1::ClusterStatusRequest {}).await {
             Ok(status) => status.nodes,
             Err(_) if self.out.is_some() => {
                 report(recheck_instruction());
@@ -185,12 +180,8 @@ async fn remove_retired_nodes(
     let nodes: Vec<_> = client.each_node().collect();
     let mut answers = Vec::new();
     for node in &nodes {
-        let call = |link: Link| async move {
-            link.cluster_api()
-                .get_admission_inputs(v1::GetAdmissionInputsRequest {})
-                .await
-        };
-        answers.extend(node.with_retry(SHORT_RETRY).call(call).await.ok());
+        let request = v1::GetAdmissionInputsRequest {};
+        answers.extend(node.with_retry(SHORT_RETRY).send(&request).await.ok());
     }
 
     for record in store.issued()? {

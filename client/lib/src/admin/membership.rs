@@ -110,13 +110,7 @@ impl Client {
     /// Tries each node until one names a leader: a joining or partitioned node may know none while
     /// others do.
     async fn leader(&self) -> Result<Link, MembershipError> {
-        let first = self
-            .call(|link| async move {
-                link.control_api()
-                    .cluster_status(v1::ClusterStatusRequest {})
-                    .await
-            })
-            .await?;
+        let first = self.send(&v1::ClusterStatusRequest {}).await?;
 
         let mut named = leader_of(first);
         for link in self

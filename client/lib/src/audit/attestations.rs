@@ -11,7 +11,7 @@ use prost::Message as _;
 
 use crate::{
     audit::evidence_file::{EvidenceExportError, EvidenceFile, LogDependencies, checkpoint},
-    connection::client::{Client, Link},
+    connection::client::Client,
 };
 
 const MEMBER_ATTESTATIONS_MAX: usize = 64;
@@ -134,8 +134,7 @@ impl Client {
             from_index,
             tree_size: size.0,
         };
-        let call = |link: Link| async move { link.audit_api().list_attestations(request).await };
-        match self.call(call).await {
+        match self.send(&request).await {
             Err(error) if error.is_unimplemented() => Ok(v1::ListAttestationsResponse::default()),
             page => Ok(page?),
         }

@@ -94,15 +94,7 @@ impl Client {
             pages: 0,
         };
 
-        draft.scope.loss_reports = self
-            .loss_reports(
-                draft
-                    .scope
-                    .query
-                    .as_ref()
-                    .map_or("", |query| &query.tenant_id),
-            )
-            .await?;
+        draft.scope.loss_reports = self.loss_reports(tenant_of(&draft.scope)).await?;
         for repair in self.known_logs().repairs() {
             // Only the successor's genesis shows it.
             let probe = v1::ReadTenantRecordRequest {
@@ -280,11 +272,7 @@ impl Client {
         let total = populations.values().fold(0_u64, |sum, population| {
             sum.saturating_add(population.actions)
         });
-        let tenant = draft
-            .scope
-            .query
-            .as_ref()
-            .map_or("", |query| &query.tenant_id);
+        let tenant = tenant_of(&draft.scope);
         let chosen = sample_positions(tenant, &sample.seed, total, sample.size);
         draft.scope.sample = Some(sample);
 
@@ -357,11 +345,7 @@ impl Client {
     ) -> Result<Vec<u8>, EvidenceExportError> {
         let mut file = draft.file.clone();
         let request = draft.request;
-        let tenant = draft
-            .scope
-            .query
-            .as_ref()
-            .map_or("", |query| &query.tenant_id);
+        let tenant = tenant_of(&draft.scope);
         let (size, note) = self
             .add_logs(&mut file, &draft.logs, tenant, request.consistent_with)
             .await?;
@@ -391,6 +375,10 @@ impl Client {
     }
 }
 
+fn tenant_of(scope: &v1::AuditScope) -> &str {
+    scope.query.as_ref().map_or("", |query| &query.tenant_id)
+}
+
 impl Draft<'_> {
     fn newest_note(&self) -> Result<&[u8], EvidenceExportError> {
         let newest = self
@@ -412,11 +400,7 @@ impl Draft<'_> {
             .get_mut(&proofline_proto::logs::log_of(size.0))
             .ok_or(EvidenceExportError::NoPage)?;
         needs.notes.insert((size, traced.page.checkpoint.clone()));
-        traced
-            .verified
-            .found
-            .iter()
-            .for_each(|found| needs.add(&found.entry));
+        traced.verified.entries().for_each(|entry| needs.add(entry));
 
         self.file.add(
             &format!("lists/{number:06}.binpb"),

@@ -27,11 +27,7 @@ use tokio::time::Instant;
 
 use crate::{
     audit::successor_policy::SHORT_RETRY,
-    connection::{
-        client::{Client, Link},
-        refusal::Reason,
-        retry::CallError,
-    },
+    connection::{client::Client, refusal::Reason, retry::CallError},
     files::lock::FileLock,
 };
 
@@ -550,13 +546,12 @@ pub(crate) async fn consistency_proof(
         first_size: older.0,
         second_size: newer.0,
     };
-    let call = |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
-    let mut answer = client.call(call).await;
+    let mut answer = client.send(&request).await;
     for node in client.each_node() {
         if !answer.as_ref().is_err_and(is_behind) {
             break;
         }
-        answer = node.call(call).await;
+        answer = node.send(&request).await;
     }
 
     Ok(ConsistencyProof {
@@ -567,9 +562,7 @@ pub(crate) async fn consistency_proof(
 }
 
 fn is_behind(error: &CallError) -> bool {
-    error
-        .refusal()
-        .is_some_and(|refusal| refusal.reason == Reason::BeyondCheckpoint)
+    error.has_reason(Reason::BeyondCheckpoint)
 }
 
 #[cfg(test)]

@@ -19,10 +19,7 @@ use thiserror::Error;
 
 use crate::{
     audit::{lineage::LineageError, multi_proof::LogSet, proof_export::ExportError},
-    connection::{
-        client::{Client, Link},
-        retry::CallError,
-    },
+    connection::{client::Client, retry::CallError},
     files::zip::ArchiveWriter,
     ingest::payload::{PayloadError, PayloadRead, PayloadReader, PayloadState},
 };
@@ -323,12 +320,7 @@ impl Client {
             return Ok(());
         }
 
-        let call = |link: Link| async move {
-            link.control_api()
-                .get_rules(v1::GetRulesRequest::default())
-                .await
-        };
-        let activations = match self.call(call).await {
+        let activations = match self.send(&v1::GetRulesRequest::default()).await {
             Ok(rules) => rules.activations,
             Err(error) if error.is_retryable() => return Err(error.into()),
             Err(_) => return Ok(()),
@@ -369,14 +361,10 @@ impl Client {
         needs: &LogDependencies,
     ) -> Result<(), EvidenceExportError> {
         for index in &needs.facts {
-            let call = |link: Link| async move {
-                link.audit_api()
-                    .get_facts(v1::GetFactsRequest { index: index.0 })
-                    .await
-            };
+            let request = v1::GetFactsRequest { index: index.0 };
             // Facts may have expired, or be hidden from this caller: the report lists the missing
             // ones.
-            match self.call(call).await {
+            match self.send(&request).await {
                 Ok(answer) => file.add(&format!("facts/{index}.binpb"), &answer.facts)?,
                 Err(error) if error.is_retryable() => return Err(error.into()),
                 Err(_) => {}
@@ -541,11 +529,7 @@ impl Client {
         );
 
         for request in requests {
-            let call = |link: Link| {
-                let request = request.clone();
-                async move { link.audit_api().get_registrations(request).await }
-            };
-            let answer = self.call(call).await?;
+            let answer = self.send(&request).await?;
             let newer = checkpoint(&answer.checkpoint)?.size;
             largest = largest.max(newer);
             for registration in answer
@@ -595,9 +579,7 @@ impl Client {
             first_size: first.0,
             second_size: second.0,
         };
-        let answer = self
-            .call(|link: Link| async move { link.audit_api().get_consistency_proof(request).await })
-            .await?;
+        let answer = self.send(&request).await?;
         Ok((
             TreeSize(answer.second_size),
             parse_path::<LogHash>(&answer.path)?,

@@ -10,7 +10,7 @@ use thiserror::Error;
 use tonic::Streaming;
 
 use crate::connection::{
-    client::{Client, Link, with_timeout},
+    client::{Client, with_timeout},
     fault::Fault,
     known_logs::KnownLogs,
     retry::CallError,
@@ -129,7 +129,7 @@ impl Client {
                 question: Some(question.clone()),
                 ..request.clone()
             };
-            match self.of_log(last).ask(&request).await {
+            match self.of_log(last).send(&request).await {
                 Err(error) => to_index = window_in(&error).ok_or(error)?.1,
                 // That log names no index, so the window stays open: too wide rather than too
                 // narrow.
@@ -150,17 +150,6 @@ impl Client {
             to_unix_ns: 0,
             ..question
         })
-    }
-
-    pub(super) async fn ask(
-        &self,
-        request: &v1::TraceLineageRequest,
-    ) -> Result<Streaming<v1::LineagePage>, CallError> {
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.audit_api().trace_lineage(request).await }
-        };
-        self.call(call).await
     }
 }
 
@@ -241,7 +230,7 @@ impl Lineage {
                 ..self.request.clone()
             };
             self.client = self.client.of_log(log);
-            (self.stream, self.part) = (Some(self.client.ask(&request).await?), None);
+            (self.stream, self.part) = (Some(self.client.send(&request).await?), None);
         }
         Ok(())
     }

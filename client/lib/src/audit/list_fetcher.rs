@@ -232,7 +232,7 @@ impl ListFetcher {
                 question: Some(query.clone()),
                 ..self.request.clone()
             };
-            match self.client.of_log(log).ask(&request).await {
+            match self.client.of_log(log).send(&request).await {
                 Err(error) if is_unserved(&error) => drop(self.unserved.insert(log)),
                 stream => {
                     return Ok(Some(OpenAnswer {
@@ -248,9 +248,7 @@ impl ListFetcher {
 }
 
 pub(super) fn is_unserved(error: &CallError) -> bool {
-    error
-        .refusal()
-        .is_some_and(|refusal| refusal.reason == Reason::LogNotHere)
+    error.has_reason(Reason::LogNotHere)
 }
 
 /// Returns the first keys, as many as one query takes, and at least one.

@@ -6,10 +6,7 @@ use std::collections::BTreeSet;
 use proofline_proto::v1;
 use tonic::Code;
 
-use crate::connection::{
-    client::{Client, Link},
-    retry::CallError,
-};
+use crate::connection::{client::Client, retry::CallError};
 
 impl Client {
     /// Returns the first report of each collector of a tenant, or of `*`, that a log lost its
@@ -24,16 +21,10 @@ impl Client {
         if !self.known_logs().has_loss() {
             return Ok(Vec::new());
         }
-        let request = &v1::ListLossReportsRequest {
+        let request = v1::ListLossReportsRequest {
             tenant_id: tenant.to_owned(),
         };
-        match self
-            .of_newest_log()
-            .call(|link: Link| async move {
-                link.cluster_api().list_loss_reports(request.clone()).await
-            })
-            .await
-        {
+        match self.of_newest_log().send(&request).await {
             // Nodes of earlier releases have no reports.
             Err(CallError::Refused(refusal)) if refusal.code == Code::Unimplemented => {
                 Ok(Vec::new())

@@ -19,7 +19,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::connection::{
-    client::{Client, Link},
+    client::{Client, RpcRequest},
     refusal::Reason,
     retry::CallError,
 };
@@ -91,12 +91,8 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn checkpoint(&self) -> Result<Vec<u8>, CallError> {
-        let call = |link: Link| async move {
-            link.audit_api()
-                .get_checkpoint(v1::GetCheckpointRequest::default())
-                .await
-        };
-        Ok(self.call(call).await?.checkpoint)
+        let request = v1::GetCheckpointRequest::default();
+        Ok(self.send(&request).await?.checkpoint)
     }
 
     /// Waits, up to the retry timeout, until a published checkpoint covers everything now in the
@@ -106,15 +102,11 @@ impl Client {
     /// # Errors
     /// [`CallError`], also when there is no leader.
     pub async fn all_published(&self) -> Result<TreeSize, CallError> {
-        let call = |link: Link| async move {
-            link.audit_api()
-                .get_checkpoint(v1::GetCheckpointRequest {
-                    covering_all: true,
-                    ..Default::default()
-                })
-                .await
+        let request = v1::GetCheckpointRequest {
+            covering_all: true,
+            ..Default::default()
         };
-        Ok(TreeSize(self.call(call).await?.log_size))
+        Ok(TreeSize(self.send(&request).await?.log_size))
     }
 
     /// Returns the exact bytes of an entry; waits for the checkpoint over one that was committed
@@ -123,12 +115,8 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn entry(&self, index: EntryIndex) -> Result<Vec<u8>, CallError> {
-        let call = |link: Link| async move {
-            link.audit_api()
-                .get_entry(v1::GetEntryRequest { index: index.0 })
-                .await
-        };
-        let answer = self.of_entry(index).await?.published(call).await;
+        let request = v1::GetEntryRequest { index: index.0 };
+        let answer = self.of_entry(index).await?.published(&request).await;
         Ok(answer.map_err(|error| self.naming_end(index, error))?.entry)
     }
 
@@ -141,21 +129,16 @@ impl Client {
         let (entry, log_path, checkpoint) = match self.entry(index).await {
             // An entry never changes, so it can be fetched before its proof and checkpoint.
             Ok(entry) => {
-                let call = |link: Link| async move {
-                    link.audit_api()
-                        .get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 })
-                        .await
-                };
-                let proof = self.of_entry(index).await?.published(call).await?;
+                let request = v1::GetInclusionProofRequest { index: index.0 };
+                let proof = self.of_entry(index).await?.published(&request).await?;
                 (entry, proof.log_path, proof.checkpoint)
             }
             // A collector has no role, but may prove its own entries.
-            Err(denial) if has_reason(&denial, Reason::LacksRole) => {
+            Err(denial) if denial.has_reason(Reason::LacksRole) => {
                 match self.own_entry(index).await {
                     Ok((proven, checkpoint)) => (proven.entry, proven.log_path, checkpoint),
                     Err(error)
-                        if has_reason(&error, Reason::OtherCollector)
-                            || error.is_unimplemented() =>
+                        if error.has_reason(Reason::OtherCollector) || error.is_unimplemented() =>
                     {
                         return Err(denial.into());
                     }
@@ -182,9 +165,7 @@ impl Client {
         request: &v1::ProveOwnEntryRequest,
     ) -> Result<TlogProof, ExportError> {
         let index = EntryIndex(request.index);
-        let call =
-            |link: Link| async move { link.audit_api().prove_own_entry(request.clone()).await };
-        let response = self.of_entry(index).await?.call(call).await?;
+        let response = self.of_entry(index).await?.send(request).await?;
 
         let proven = response.entry.ok_or(ExportError::Missing("entry"))?;
         Ok(TlogProof {
@@ -202,15 +183,11 @@ impl Client {
     /// [`ExportError`].
     pub async fn receipt(&self, index: EntryIndex) -> Result<Receipt, ExportError> {
         let entry = self.entry(index).await?;
-        let call = |link: Link| async move {
-            link.audit_api()
-                .get_receipt(v1::GetReceiptRequest { index: index.0 })
-                .await
-        };
+        let request = v1::GetReceiptRequest { index: index.0 };
         let v1::GetReceiptResponse {
             receipt,
             checkpoint,
-        } = self.of_entry(index).await?.published(call).await?;
+        } = self.of_entry(index).await?.published(&request).await?;
         Ok(Receipt {
             receipt,
             entry,
@@ -228,20 +205,12 @@ impl Client {
         session: &SessionName,
         position: SessionPosition,
     ) -> Result<v1::SessionProof, ExportError> {
-        let SessionName {
-            tenant_id,
-            session_id,
-        } = session.clone();
         let request = v1::GetSessionProofRequest {
-            tenant_id,
-            session_id,
+            tenant_id: session.tenant_id.clone(),
+            session_id: session.session_id.clone(),
             position: position.0,
         };
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.audit_api().get_session_proof(request).await }
-        };
-        self.in_newest_with_session(call)
+        self.in_newest_with_session(&request)
             .await?
             .1
             .proof
@@ -343,21 +312,13 @@ impl Client {
         from_position: u64,
         page_size: u32,
     ) -> Result<(Self, v1::ListSessionResponse), CallError> {
-        let SessionName {
-            tenant_id,
-            session_id,
-        } = session.clone();
         let request = v1::ListSessionRequest {
-            tenant_id,
-            session_id,
+            tenant_id: session.tenant_id.clone(),
+            session_id: session.session_id.clone(),
             from_position,
             page_size,
         };
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.audit_api().list_session(request).await }
-        };
-        self.in_newest_with_session(call).await
+        self.in_newest_with_session(&request).await
     }
 
     async fn fetch_registrations(
@@ -370,22 +331,17 @@ impl Client {
             tenant_id: tenant_id.to_owned(),
             ..Default::default()
         };
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.audit_api().get_registrations(request).await }
-        };
-        self.call(call).await
+        self.send(&request).await
     }
 
     /// Retries until a checkpoint covers the requested entry. An entry that is not in the log at
     /// all is refused without waiting.
-    pub(crate) async fn published<T, F, Fut>(&self, mut call: F) -> Result<T, CallError>
-    where
-        F: FnMut(Link) -> Fut,
-        Fut: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    {
-        let refused = match self.call(&mut call).await {
-            Err(error) if is_beyond(&error) => error,
+    pub(crate) async fn published<R: RpcRequest>(
+        &self,
+        request: &R,
+    ) -> Result<R::Response, CallError> {
+        let refused = match self.send(request).await {
+            Err(error) if error.has_reason(Reason::BeyondCheckpoint) => error,
             answer => return answer,
         };
         let Ok(size) = self.all_published().await else {
@@ -394,9 +350,11 @@ impl Client {
         // The next node may lag slightly behind the one that waited.
         let until = Instant::now() + PUBLICATION_TIMEOUT.min(self.retry().within);
         loop {
-            match self.call(&mut call).await {
+            match self.send(request).await {
                 Err(error)
-                    if is_beyond(&error) && !covers(&error, size) && Instant::now() < until =>
+                    if error.has_reason(Reason::BeyondCheckpoint)
+                        && !covers(&error, size)
+                        && Instant::now() < until =>
                 {
                     tokio::time::sleep(POLL_INTERVAL).await
                 }
@@ -404,18 +362,6 @@ impl Client {
             }
         }
     }
-}
-
-fn has_reason(error: &CallError, reason: Reason) -> bool {
-    error
-        .refusal()
-        .is_some_and(|refusal| refusal.reason == reason)
-}
-
-fn is_beyond(error: &CallError) -> bool {
-    error
-        .refusal()
-        .is_some_and(|refusal| refusal.reason == Reason::BeyondCheckpoint)
 }
 
 /// Returns whether the refusing node has published all `size` entries that were in the log, in

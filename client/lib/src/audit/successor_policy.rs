@@ -12,7 +12,7 @@ use proofline_verifier::{
 };
 
 use crate::connection::{
-    client::{Client, Link},
+    client::Client,
     retry::{CallError, RetryPolicy},
 };
 
@@ -72,12 +72,9 @@ impl Client {
                 if next.is_some() {
                     break;
                 }
-                let call = |link: Link| async move {
-                    link.logs_api().list_logs(v1::ListLogsRequest {}).await
-                };
                 next = node
                     .with_retry(SHORT_RETRY)
-                    .call(call)
+                    .send(&v1::ListLogsRequest {})
                     .await
                     .ok()
                     .and_then(|answer| follow(&policy, &answer.logs, log));
@@ -104,9 +101,7 @@ impl Client {
             first_size: shown.size.0,
             second_size: ended.last().size.0,
         };
-        let call =
-            |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
-        let answer = self.of_log(ended.number()).call(call).await;
+        let answer = self.of_log(ended.number()).send(&request).await;
         // Without a path the checkpoint stays untrusted, and the error says why.
         let Some(path) = answer
             .ok()

@@ -11,7 +11,7 @@ use tonic::Streaming;
 
 use crate::{
     audit::{evidence_file::EvidenceExportError, lineage::LineageError},
-    connection::client::{Client, Link, with_timeout},
+    connection::client::{Client, with_timeout},
 };
 
 /// How long a node may take for one page. Before the first, it may have to read every entry from
@@ -101,17 +101,8 @@ impl Client {
         log: u32,
         request: v1::ReadTenantRecordRequest,
     ) -> Result<Option<Streaming<v1::TenantRecordPage>>, EvidenceExportError> {
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.audit_api().read_tenant_record(request).await }
-        };
-        match self.of_log(log).call(call).await {
-            Err(error)
-                if log < self.newest_log()
-                    && error
-                        .refusal()
-                        .is_some_and(|refusal| refusal.reason == Reason::LogNotHere) =>
-            {
+        match self.of_log(log).send(&request).await {
+            Err(error) if log < self.newest_log() && error.has_reason(Reason::LogNotHere) => {
                 Ok(None)
             }
             opened => Ok(Some(opened?)),

@@ -10,11 +10,7 @@ use thiserror::Error;
 
 use crate::{
     admin::command::CommandReceipt,
-    connection::{
-        client::{Client, Link},
-        refusal::Refusal,
-        retry::CallError,
-    },
+    connection::{client::Client, refusal::Refusal, retry::CallError},
 };
 
 /// An error proving that an entry is in the log.
@@ -175,17 +171,13 @@ impl Client {
         index: EntryIndex,
         exact: Vec<u8>,
     ) -> Result<ProvenEntry, ProofError> {
-        let call = |link: Link| async move {
-            link.audit_api()
-                .get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 })
-                .await
-        };
+        let request = v1::GetInclusionProofRequest { index: index.0 };
         let log = self.of_entry(index).await?;
         let v1::GetInclusionProofResponse {
             log_path,
             checkpoint: note,
             ..
-        } = log.published(call).await?;
+        } = log.published(&request).await?;
         log.check_inclusion(
             policy,
             v1::ProvenEntry {
@@ -224,15 +216,11 @@ impl Client {
         &self,
         index: EntryIndex,
     ) -> Result<(v1::ProvenEntry, Vec<u8>), CallError> {
-        let call = |link: Link| async move {
-            link.audit_api()
-                .prove_own_entry(v1::ProveOwnEntryRequest {
-                    index: index.0,
-                    ..Default::default()
-                })
-                .await
+        let request = v1::ProveOwnEntryRequest {
+            index: index.0,
+            ..Default::default()
         };
-        let response = self.of_entry(index).await?.call(call).await?;
+        let response = self.of_entry(index).await?.send(&request).await?;
 
         // The proof is checked at the index that was requested, whichever the node names. A missing
         // entry fails that check.

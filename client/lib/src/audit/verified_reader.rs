@@ -11,7 +11,7 @@ use crate::{
         entries::{EntryReader, EntryRun, ReadMode},
         verified_entry::ProofError,
     },
-    connection::client::{Client, Link},
+    connection::client::Client,
 };
 
 /// Reads from an entry up to a trusted checkpoint of the same log. One consistency proof covers
@@ -82,12 +82,8 @@ impl ProvenReader {
     }
 
     async fn tree_before(&self, index: EntryIndex) -> Result<Frontier<LogHash>, ProofError> {
-        let call = |link: Link| async move {
-            link.audit_api()
-                .get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 })
-                .await
-        };
-        let proof = self.client.published(call).await?;
+        let request = v1::GetInclusionProofRequest { index: index.0 };
+        let proof = self.client.published(&request).await?;
         let size = TreeSize(logs::note_size(&proof.checkpoint).unwrap_or_default());
         Ok(Frontier::before(
             self.trusted.size.leaf_of(index.0),
@@ -104,8 +100,6 @@ impl ProvenReader {
         if request.first_size >= request.second_size {
             return Ok(Vec::new());
         }
-        let call =
-            |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
-        Ok(parse_path(&self.client.published(call).await?.path)?)
+        Ok(parse_path(&self.client.published(&request).await?.path)?)
     }
 }

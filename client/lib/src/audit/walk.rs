@@ -305,9 +305,7 @@ impl Walk {
 
         let starts_ns = traced
             .verified
-            .found
-            .iter()
-            .map(|found| &found.entry)
+            .entries()
             .filter(|entry| is_unannounced_start(entry))
             .map(|entry| entry.committed_unix_ns);
         self.unannounced_start_ns = starts_ns.chain(self.unannounced_start_ns).min();
@@ -320,11 +318,7 @@ impl Walk {
                 .is_some_and(|key| self.starts().contains(key))
         });
         let listed: BTreeSet<_> = of_starts.flat_map(|range| &range.indexes).collect();
-        let found = traced
-            .verified
-            .found
-            .iter()
-            .map(|found| found.entry.index.0);
+        let found = traced.verified.entries().map(|entry| entry.index.0);
         self.ready = found
             .filter(|index| !self.is_by_key() || listed.contains(index))
             .collect();

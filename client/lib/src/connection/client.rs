@@ -3,6 +3,7 @@
 mod link;
 mod log_discovery;
 mod member_discovery;
+mod rpc;
 mod topology;
 
 use std::{
@@ -21,6 +22,7 @@ use tokio::{task::JoinSet, time::Instant};
 use tonic::{Response, Status, transport::Channel};
 
 pub use self::link::{Link, LogChannel, LogMetadata};
+pub use self::rpc::RpcRequest;
 use self::topology::{LinkList, Topology};
 use crate::connection::{
     certificate::RenewalSchedule,
@@ -275,6 +277,15 @@ impl Client {
     #[must_use]
     pub fn control(&self) -> ControlClient<Channel> {
         self.link().control()
+    }
+
+    /// Sends a request, with the retries of [`Self::call`].
+    ///
+    /// # Errors
+    /// [`CallError`].
+    #[doc(hidden)]
+    pub async fn send<R: RpcRequest>(&self, request: &R) -> Result<R::Response, CallError> {
+        self.call(|link| request.clone().send_to(link)).await
     }
 
     /// Retries a call until a node responds or the retry policy's timeout passes. Backs off between

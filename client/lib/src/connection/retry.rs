@@ -80,6 +80,14 @@ impl CallError {
             },
         }
     }
+
+    /// Returns whether the ledger's last refusal has this reason.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_reason(&self, reason: Reason) -> bool {
+        self.refusal()
+            .is_some_and(|refusal| refusal.reason == reason)
+    }
 }
 
 /// The retry state of one call.

@@ -1,7 +1,6 @@
 //! Reports slow calls to a listener, once each, while they continue.
 
 use std::{
-    fmt,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -28,18 +27,13 @@ pub struct SlowCall {
 }
 
 /// The callback for slow calls.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Listener")]
 pub(crate) struct SlowCallListener(Arc<dyn Fn(SlowCall) + Send + Sync>);
 
 impl SlowCallListener {
     pub(crate) fn new(on_slow: impl Fn(SlowCall) + Send + Sync + 'static) -> Self {
         Self(Arc::new(on_slow))
-    }
-}
-
-impl fmt::Debug for SlowCallListener {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("Listener")
     }
 }
 

@@ -5,10 +5,7 @@ use proofline_proto::v1::{self, command::Action, entry_core::Body};
 use proofline_verifier::{EntryIndex, Policy, decode_canonical};
 use thiserror::Error;
 
-use crate::connection::{
-    client::{Client, Link},
-    retry::CallError,
-};
+use crate::connection::{client::Client, retry::CallError};
 
 /// The node did not prove which files an entry has activated.
 #[derive(Debug, Error)]
@@ -29,15 +26,12 @@ impl Client {
         collector_id: &str,
         known_index: u64,
     ) -> Result<Option<v1::GetRulesResponse>, CallError> {
-        let call = |link: Link| {
-            let request = v1::GetRulesRequest {
-                activated_index: 0,
-                collector_id: collector_id.to_owned(),
-                known_index,
-            };
-            async move { link.control_api().get_rules(request).await }
+        let request = v1::GetRulesRequest {
+            activated_index: 0,
+            collector_id: collector_id.to_owned(),
+            known_index,
         };
-        match self.call(call).await {
+        match self.send(&request).await {
             Ok(response) => Ok(Some(response)),
             Err(CallError::Refused(refusal)) if refusal.is_denial() => Ok(None),
             Err(error) => Err(error),
@@ -94,14 +88,10 @@ impl Client {
         collector_id: &str,
         after: u64,
     ) -> Result<v1::ListErasuresResponse, CallError> {
-        let request = &v1::ListErasuresRequest {
+        let request = v1::ListErasuresRequest {
             collector_id: collector_id.to_owned(),
             after,
         };
-        self.quiet()
-            .call(
-                |link: Link| async move { link.ingest_api().list_erasures(request.clone()).await },
-            )
-            .await
+        self.quiet().send(&request).await
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use proofline_proto::v1::{self, ApprovalState};
 
 use crate::connection::{
-    client::{Client, Link},
+    client::Client,
     retry::{CallError, RetryPolicy},
 };
 
@@ -77,17 +77,13 @@ impl Client {
             intent_indexes: intents.to_vec(),
             wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
         };
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.ingest_api().await_approvals(request).await }
-        };
         let within = wait + TRANSIT_MARGIN;
         self.quiet()
             .with_retry(RetryPolicy {
                 within,
                 attempt: within,
             })
-            .call(call)
+            .send(&request)
             .await
     }
 }

@@ -53,7 +53,8 @@ pub enum LaneError {
 }
 
 /// Names one collector's chain.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("lane {lane} of collector {collector_id:?} at {origin}")]
 pub struct LaneName {
     /// Name of the ledger: the origin of its first log.
     pub origin: String,
@@ -63,35 +64,13 @@ pub struct LaneName {
     pub lane: u32,
 }
 
-impl fmt::Display for LaneName {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            out,
-            "lane {} of collector {:?} at {}",
-            self.lane, self.collector_id, self.origin
-        )
-    }
-}
-
 /// Numbers the openings of a lane; the ledger assigns it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub struct Epoch(pub u64);
 
 /// Numbers the batches of an epoch, from 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub struct Sequence(pub u64);
-
-impl fmt::Display for Epoch {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(out)
-    }
-}
-
-impl fmt::Display for Sequence {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(out)
-    }
-}
 
 /// The position of the next batch in a lane.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -250,11 +229,7 @@ impl LaneSigner {
             let request = v1::OpenLaneRequest {
                 open: Some(self.opening(origin, nonce)?),
             };
-            let call = |link: crate::Link| {
-                let request = request.clone();
-                async move { link.ingest_api().open_lane(request).await }
-            };
-            let response = client.call(call).await;
+            let response = client.send(&request).await;
 
             // The request is signed for one log. If the client has learned of a successor
             // meanwhile, it must be signed again.

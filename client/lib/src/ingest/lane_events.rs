@@ -7,11 +7,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use crate::{
-    connection::{
-        client::{Client, Link},
-        fault::Fault,
-        retry::CallError,
-    },
+    connection::{client::Client, fault::Fault, retry::CallError},
     ingest::lane::{Epoch, LaneName, Sequence},
 };
 
@@ -50,15 +46,12 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn newest_batch(&self, lane: &LaneName) -> Result<(Epoch, Sequence), CallError> {
-        let call = |link: Link| {
-            let request = v1::GetCollectorHeadRequest {
-                collector_id: lane.collector_id.clone(),
-                lane: lane.lane,
-            };
-            async move { link.ingest_api().get_collector_head(request).await }
+        let request = v1::GetCollectorHeadRequest {
+            collector_id: lane.collector_id.clone(),
+            lane: lane.lane,
         };
         Ok(self
-            .call(call)
+            .send(&request)
             .await?
             .last
             .map_or(LaneCursor::START.batch, |last| {
@@ -89,16 +82,13 @@ impl LaneEventReader {
             log,
             batch: (epoch, sequence),
         } = self.cursor;
-        let call = |link: Link| {
-            let request = v1::ListLaneEventsRequest {
-                collector_id: self.lane.collector_id.clone(),
-                lane: self.lane.lane,
-                after_epoch: epoch.0,
-                after_sequence: sequence.0,
-            };
-            async move { link.browse_api().list_lane_events(request).await }
+        let request = v1::ListLaneEventsRequest {
+            collector_id: self.lane.collector_id.clone(),
+            lane: self.lane.lane,
+            after_epoch: epoch.0,
+            after_sequence: sequence.0,
         };
-        let page = self.client.of_log(log).call(call).await?;
+        let page = self.client.of_log(log).send(&request).await?;
 
         match page.last {
             Some(last) => {

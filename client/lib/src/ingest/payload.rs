@@ -14,7 +14,7 @@ pub use self::{
     batch_upload::PayloadUpload,
 };
 use crate::connection::{
-    client::{Client, Link},
+    client::Client,
     refusal::{Reason, Refusal},
     retry::CallError,
 };
@@ -81,11 +81,7 @@ impl Client {
         &self,
         request: v1::PutPayloadRequest,
     ) -> Result<v1::PutPayloadResponse, CallError> {
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.payloads_api().put_payload(request).await }
-        };
-        self.call(call).await
+        self.send(&request).await
     }
 
     /// Reads a payload and verifies it against the commitment in a verified entry. The ledger
@@ -104,12 +100,8 @@ impl Client {
             digest: commitment.digest.clone(),
             purpose: purpose.to_owned(),
         };
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.payloads_api().get_payload(request).await }
-        };
 
-        let error = match self.call(call).await {
+        let error = match self.send(&request).await {
             Ok(v1::GetPayloadResponse { salt, content, .. }) => {
                 verify_payload(commitment, &salt, &content)
                     .map_err(|source| PayloadError::Wrong { index, source })?;
@@ -141,11 +133,7 @@ impl Client {
         &self,
         request: v1::GetErasureRequest,
     ) -> Result<v1::GetErasureResponse, CallError> {
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.payloads_api().get_erasure(request).await }
-        };
-        self.call(call).await
+        self.send(&request).await
     }
 
     /// Returns the payload retention of a tenant.
@@ -156,11 +144,7 @@ impl Client {
         let request = v1::GetRetentionRequest {
             tenant_id: tenant_id.to_owned(),
         };
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.payloads_api().get_retention(request).await }
-        };
-        self.call(call).await
+        self.send(&request).await
     }
 }
 

@@ -97,15 +97,9 @@ pub enum ArgumentStorage {
     ForApproval,
 }
 
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("{} bytes", _0.len())]
 struct ExactArguments(String);
-
-/// Omits the text, which is not redacted.
-impl std::fmt::Debug for ExactArguments {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(out, "{} bytes", self.0.len())
-    }
-}
 
 impl Proposal {
     /// Creates a proposal from an intent event. Its id and observation time are set when it is
@@ -142,11 +136,7 @@ impl Proposal {
             intent.action_digest = Sha256::digest(text).to_vec();
         }
 
-        let initiator = self
-            .event
-            .attribution
-            .as_ref()
-            .and_then(|attribution| attribution.initiator.as_ref());
+        let initiator = self.event.initiator();
         if text.len() <= PAYLOAD_BYTES_MAX
             && initiator.is_some_and(|initiator| !initiator.subject.is_empty())
         {

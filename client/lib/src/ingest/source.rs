@@ -1,12 +1,11 @@
 //! Source keys, which deduplicate events when a source is read again.
 
-use std::fmt;
-
 use bytes::Bytes;
 
 /// An idempotency key: identifies the source item that an event was made from. The journal keeps it
 /// for its whole lifetime.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Debug)]
+#[debug("{}", hex::encode(_0))]
 pub struct SourceKey([u8; Self::BYTES]);
 
 impl SourceKey {
@@ -31,12 +30,6 @@ impl SourceKey {
 
     pub(crate) fn to_vec(self) -> Vec<u8> {
         self.0.to_vec()
-    }
-}
-
-impl fmt::Debug for SourceKey {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&hex::encode(self.0))
     }
 }
 

@@ -4,7 +4,7 @@
 //! event is truncated instead, so that padding cannot make a report vanish. Every cut is marked
 //! inline, which needs no field that older logs lack. Ids are never cut.
 
-use std::{cmp::Reverse, collections::BTreeSet, fmt, sync::LazyLock};
+use std::{cmp::Reverse, collections::BTreeSet, sync::LazyLock};
 
 use proofline_proto::{
     cut,
@@ -70,33 +70,20 @@ static EVENT: LazyLock<MessageDescriptor> = LazyLock::new(|| {
 });
 
 /// A limit of the ledger that an event exceeds.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
 pub enum ExceededLimit {
     /// The encoded event has this many bytes.
+    #[display("the event has {_0} bytes, and the limit is {EVENT_BYTES_MAX}")]
     Bytes(usize),
     /// A repeated field has too many values.
+    #[display("`{field}` has {count} values, and the limit is {LIST_MAX}")]
     Values {
         /// Its path in the event, such as `model_call.finish_reasons`.
         field: String,
         /// How many it has.
         count: usize,
     },
-}
-
-impl fmt::Display for ExceededLimit {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Bytes(bytes) => write!(
-                out,
-                "the event has {bytes} bytes, and the limit is {EVENT_BYTES_MAX}"
-            ),
-            Self::Values { field, count } => write!(
-                out,
-                "`{field}` has {count} values, and the limit is {LIST_MAX}"
-            ),
-        }
-    }
 }
 
 /// Returns the size limit for which the ledger would reject an event.

@@ -11,7 +11,7 @@ use proofline_proto::v1;
 use tonic::Code;
 
 use super::{Privacy, PrivacyError};
-use crate::connection::{client::Link, retry::CallError};
+use crate::connection::retry::CallError;
 
 /// The cache holds between this many sessions and twice as many.
 const CACHED_SESSIONS: usize = 8_192;
@@ -58,10 +58,7 @@ impl Privacy {
         collector_id: &str,
         event: &mut v1::Event,
     ) -> Result<bool, PrivacyError> {
-        let initiator = event
-            .attribution
-            .as_ref()
-            .and_then(|attribution| attribution.initiator.clone());
+        let initiator = event.initiator().cloned();
         let initiator = initiator.filter(|principal| {
             self.would_change(&principal.issuer) || self.would_change(&principal.subject)
         });
@@ -187,11 +184,7 @@ impl crate::Client {
         &self,
         request: &v1::GetSessionBindingRequest,
     ) -> Result<v1::GetSessionBindingResponse, CallError> {
-        let call = |link: Link| async move {
-            link.ingest_api().get_session_binding(request.clone()).await
-        };
-
-        match self.call(call).await {
+        match self.send(request).await {
             // The ledger rejects the event of another tenant, or with an invalid id, and says why.
             Err(CallError::Refused(refusal)) if is_without_binding(refusal.code) => {
                 Ok(v1::GetSessionBindingResponse::default())

@@ -7,10 +7,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
-use crate::connection::{
-    client::{Client, Link},
-    retry::CallError,
-};
+use crate::connection::{client::Client, retry::CallError};
 
 /// 65537.
 pub(super) const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
@@ -75,13 +72,11 @@ impl Client {
         tenant: &str,
         collector_id: &str,
     ) -> Result<Vec<v1::RegisteredTokenKey>, CallError> {
-        let request = &v1::ListTokenKeysRequest {
+        let request = v1::ListTokenKeysRequest {
             tenant_id: tenant.to_owned(),
             collector_id: collector_id.to_owned(),
         };
-        let call =
-            |link: Link| async move { link.control_api().list_token_keys(request.clone()).await };
-        Ok(self.quiet().call(call).await?.keys)
+        Ok(self.quiet().send(&request).await?.keys)
     }
 
     /// Proves that the log registers a listed key for a tenant. So a single node can keep a key in
@@ -121,13 +116,12 @@ impl Client {
         collector_id: &str,
         index: u64,
     ) -> Result<v1::CheckTokenResponse, CallError> {
-        let request = &v1::CheckTokenRequest {
+        let request = v1::CheckTokenRequest {
             collector_id: collector_id.to_owned(),
             index,
             ..Default::default()
         };
-        self.call(|link: Link| async move { link.ingest_api().check_token(request.clone()).await })
-            .await
+        self.send(&request).await
     }
 }
 

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use anyhow::Result;
-use proofline_client::Link;
 use proofline_proto::v1::{self, entry_core::Body};
 use proofline_verifier::{
     LogEntry, RAN_DESPITE_BLOCK,
@@ -277,16 +276,13 @@ impl ContainmentEffect {
         connection.client.learn_logs().await?;
         loop {
             let after_index = self.cursor;
-            let call = |link: Link| {
-                let request = v1::AfterContainmentRequest {
-                    tenant_id: tenant.to_owned(),
-                    containment_id: id,
-                    after_index,
-                    page_size: PAGE_SIZE,
-                };
-                async move { link.control_api().after_containment(request).await }
+            let request = v1::AfterContainmentRequest {
+                tenant_id: tenant.to_owned(),
+                containment_id: id,
+                after_index,
+                page_size: PAGE_SIZE,
             };
-            let page = connection.client.call(call).await?;
+            let page = connection.client.send(&request).await?;
 
             let mut summary = page.containment.unwrap_or_default();
             crate::entry::fill_inherited(&mut summary.order, summary.cause_index, connection).await;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use proofline_client::{Client, Link};
+use proofline_client::Client;
 use proofline_proto::v1;
 use proofline_verifier::model::targets::is_import_session;
 use schemars::JsonSchema;
@@ -45,17 +45,14 @@ pub async fn list(
     listing: Listing,
     connection: &Connection,
 ) -> Result<WithBasis<ContainmentList>> {
-    let call = |link: Link, after_id| {
-        let request = v1::ListContainmentsRequest {
-            tenant_id: tenant.to_owned(),
-            released: listing == Listing::All,
-            after_id,
-            page_size: PAGE_SIZE,
-        };
-        async move { link.control_api().list_containments(request).await }
+    let request = |after_id| v1::ListContainmentsRequest {
+        tenant_id: tenant.to_owned(),
+        released: listing == Listing::All,
+        after_id,
+        page_size: PAGE_SIZE,
     };
     let mut summaries = connection
-        .all_pages(call, |page| (page.containments, page.next_after))
+        .all_pages(request, |page| (page.containments, page.next_after))
         .await?;
 
     for summary in &mut summaries {
@@ -83,17 +80,14 @@ pub async fn find(
     tenant: &str,
     client: &Client,
 ) -> Result<Option<WithBasis<Containment>>> {
-    let call = |link: Link| {
-        let request = v1::ListContainmentsRequest {
-            tenant_id: tenant.to_owned(),
-            released: true,
-            after_id: id.saturating_sub(1),
-            page_size: 1,
-        };
-        async move { link.control_api().list_containments(request).await }
+    let request = v1::ListContainmentsRequest {
+        tenant_id: tenant.to_owned(),
+        released: true,
+        after_id: id.saturating_sub(1),
+        page_size: 1,
     };
     let summary = client
-        .call(call)
+        .send(&request)
         .await?
         .containments
         .into_iter()

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use proofline_client::{Link, SessionName};
+use proofline_client::SessionName;
 use proofline_ledger::{SignalRoute, foretell};
 use proofline_proto::v1::{self, DeliveryResult};
 use schemars::JsonSchema;
@@ -118,16 +118,13 @@ async fn oldest_queued(
     tenant: &str,
     connection: &Connection,
 ) -> Result<Vec<v1::PendingDelivery>> {
-    let call = |link: Link| {
-        let request = v1::ListDeliveriesRequest {
-            tenant_id: tenant.to_owned(),
-            outlet_id: outlet_id.to_owned(),
-            page_size: 1,
-            ..Default::default()
-        };
-        async move { link.control_api().list_deliveries(request).await }
+    let request = v1::ListDeliveriesRequest {
+        tenant_id: tenant.to_owned(),
+        outlet_id: outlet_id.to_owned(),
+        page_size: 1,
+        ..Default::default()
     };
-    Ok(connection.client.call(call).await?.pending)
+    Ok(connection.client.send(&request).await?.pending)
 }
 
 /// A stream names a session by its person. Other targets and unknown sessions have none.

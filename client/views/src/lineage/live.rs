@@ -94,11 +94,7 @@ impl SessionNode {
                 .map(|key| key.value.clone())
         };
 
-        let agent = event
-            .attribution
-            .as_ref()
-            .and_then(|attribution| attribution.agent.as_ref());
-        if let Some(agent) = agent
+        if let Some(agent) = event.agent()
             && !agent.agent_id.is_empty()
         {
             self.agent.clone_from(&agent.agent_id);
@@ -107,10 +103,7 @@ impl SessionNode {
             self.parent = named(Dimension::ParentSession).next();
         }
         if self.initiator.is_none() {
-            self.initiator = event
-                .attribution
-                .as_ref()
-                .and_then(|attribution| attribution.initiator.clone());
+            self.initiator = event.initiator().cloned();
         }
 
         for id in named(Dimension::Credential) {

@@ -56,19 +56,13 @@ impl From<Period> for Window {
 impl Window {
     /// The window as the period of a tenant's record.
     pub fn of_tenant(&self, tenant: &str) -> v1::TenantQuery {
-        let v1::LineageQuestion {
-            from_index,
-            to_index,
-            from_unix_ns,
-            to_unix_ns,
-            ..
-        } = self.entries_of(Vec::new());
+        let query = self.entries_of(Vec::new());
         v1::TenantQuery {
             tenant_id: tenant.to_owned(),
-            from_index,
-            to_index,
-            from_unix_ns,
-            to_unix_ns,
+            from_index: query.from_index,
+            to_index: query.to_index,
+            from_unix_ns: query.from_unix_ns,
+            to_unix_ns: query.to_unix_ns,
             ..Default::default()
         }
     }

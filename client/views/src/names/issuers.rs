@@ -3,7 +3,6 @@
 use std::{collections::BTreeSet, fmt};
 
 use anyhow::Result;
-use proofline_client::Link;
 use proofline_proto::v1::{self, Dimension};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -93,14 +92,12 @@ pub(super) async fn initiators(
     let mut after = String::new();
 
     loop {
-        let request = &v1::FindIssuersRequest {
+        let request = v1::FindIssuersRequest {
             tenant_id: tenant.to_owned(),
             subjects: subjects.to_vec(),
             after,
         };
-        let call =
-            |link: Link| async move { link.browse_api().find_issuers(request.clone()).await };
-        let page = connection.client.call(call).await?;
+        let page = connection.client.send(&request).await?;
 
         found.extend(page.initiators);
         after = page.next_after;

@@ -61,10 +61,7 @@ impl Device {
             let agents = report.agents.iter().filter(|(_, guard)| **guard == wanted);
             agents.map(|(name, _)| name.clone()).collect()
         };
-        let person = event
-            .attribution
-            .as_ref()
-            .and_then(|it| it.initiator.as_ref());
+        let person = event.initiator();
 
         // A relay may have held the report for long, and a clock may be ahead.
         let reported_ns = event.observed_unix_ns.min(entry.committed_unix_ns);

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use proofline_client::{Client, EntryReader, Link, ReadMode};
+use proofline_client::{Client, EntryReader, ReadMode};
 use proofline_ledger::{
     Divergence, RuleComparison, RuleDifference, RuleSet, Simulation, entry,
     limits::RECENT_EVENTS_MAX,
@@ -258,13 +258,7 @@ async fn recent_facts(connection: &Connection) -> BTreeMap<u64, Vec<u8>> {
 }
 
 async fn read_facts(node: &Client, all: &mut BTreeMap<u64, Vec<u8>>) -> Result<()> {
-    let mut pages = node
-        .call(|link: Link| async move {
-            link.cluster_api()
-                .read_recent_facts(v1::ReadRecentFactsRequest {})
-                .await
-        })
-        .await?;
+    let mut pages = node.send(&v1::ReadRecentFactsRequest {}).await?;
     while let Some(page) = tokio::time::timeout(node.retry().attempt, pages.message()).await?? {
         all.extend(
             page.facts

@@ -4,7 +4,7 @@
 use std::{fmt, time::Duration};
 
 use anyhow::Result;
-use proofline_client::{Link, SessionName};
+use proofline_client::SessionName;
 use proofline_proto::{
     logs,
     v1::{self, entry_core::Body},
@@ -41,26 +41,16 @@ impl Rejections {
         last_index: u64,
         connection: &Connection,
     ) -> Result<Self> {
-        let call = |link: Link| {
-            let SessionName {
-                tenant_id,
-                session_id,
-            } = name.clone();
-            async move {
-                link.audit_api()
-                    .list_session(v1::ListSessionRequest {
-                        tenant_id,
-                        session_id,
-                        from_position: 0,
-                        page_size: 1,
-                    })
-                    .await
-            }
+        let request = v1::ListSessionRequest {
+            tenant_id: name.tenant_id.clone(),
+            session_id: name.session_id.clone(),
+            from_position: 0,
+            page_size: 1,
         };
         let page = connection
             .client
             .of_log(logs::log_of(last_index))
-            .call(call)
+            .send(&request)
             .await?;
 
         Ok(Self {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use proofline_client::{Client, Link};
+use proofline_client::Client;
 use proofline_proto::{logs, v1};
 use proofline_verifier::TreeSize;
 
@@ -32,17 +32,14 @@ impl SessionCursor {
         let before = logs::within(self.0);
         let page_size = u32::try_from(limit.min(1_000))?;
 
-        let call = |link: Link| {
-            let request = v1::FindSessionsRequest {
-                tenant_id: tenant.to_owned(),
-                filter: Some(filter.clone()),
-                before,
-                page_size,
-                summaries_only: true,
-            };
-            async move { link.browse_api().find_sessions(request).await }
+        let request = v1::FindSessionsRequest {
+            tenant_id: tenant.to_owned(),
+            filter: Some(filter.clone()),
+            before,
+            page_size,
+            summaries_only: true,
         };
-        let page = client.of_log(log).call(call).await?;
+        let page = client.of_log(log).send(&request).await?;
 
         let next = match page.next_before {
             0 if client.selected_log().is_some() => None,

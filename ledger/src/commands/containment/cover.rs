@@ -140,10 +140,7 @@ pub(crate) fn cover_of_event(
     };
     let mut cover = lookup.event(event, agent)?;
 
-    let names_credential = event
-        .attribution
-        .as_ref()
-        .is_some_and(|it| it.credential.is_some());
+    let names_credential = event.credential().is_some();
     if names_credential || !Feature::EffectiveIdentities.is_in(head.apply_version) {
         return Ok(cover);
     }

@@ -31,10 +31,7 @@ impl CommitmentAt {
     }
 
     fn of(found: &Row) -> Result<Self, StoreFault> {
-        let damaged = || StoreFault::Damaged {
-            table: Table::StateCommitments,
-            key: found.key.clone(),
-        };
+        let damaged = || Table::StateCommitments.damaged(&found.key);
 
         let index = found
             .key

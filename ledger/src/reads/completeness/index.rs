@@ -214,10 +214,7 @@ pub fn indexed_commitment(store: &impl Store) -> Result<Option<CommitmentAt>, St
 }
 
 fn damaged() -> StoreFault {
-    StoreFault::Damaged {
-        table: Table::KeyIndex,
-        key: Vec::new(),
-    }
+    Table::KeyIndex.damaged(&[])
 }
 
 pub(super) fn stored(store: &impl Store) -> Result<KeyIndexRow, StoreFault> {

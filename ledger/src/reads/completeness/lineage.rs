@@ -21,7 +21,7 @@ use crate::index::entry_keys::{EdgeKind, Key, ParsedEntry};
 use crate::index::query::{QuestionProblem, check_question};
 use crate::limits::lineage_states_max;
 use crate::reads::listing;
-use crate::storage::store::{Store, StoreFault, Table};
+use crate::storage::store::{Store, StoreFault};
 
 /// List positions scanned between cancellation checks.
 const CANCEL_CHECK_INTERVAL: usize = 1_024;
@@ -411,7 +411,8 @@ impl<'a, S: Store> Lineage<'a, S> {
         let Some(distance) = cursor.next_distance else {
             return Ok(());
         };
-        let parsed = ParsedEntry::parse(entry).ok_or_else(|| damaged(index))?;
+        let parsed =
+            ParsedEntry::parse(entry).ok_or_else(|| crate::entry::damaged(EntryIndex(index)))?;
         let next = parsed.event.map(|event| {
             cursor
                 .leads
@@ -471,7 +472,7 @@ impl<'a, S: Store> Lineage<'a, S> {
     fn entry(&self, index: u64) -> Result<Bytes, StoreFault> {
         listing::entry(self.store, EntryIndex(index))?
             .map(Bytes::from)
-            .ok_or_else(|| damaged(index))
+            .ok_or_else(|| crate::entry::damaged(EntryIndex(index)))
     }
 }
 
@@ -480,13 +481,6 @@ impl<'a, S: Store> Lineage<'a, S> {
 enum ReadProgress {
     Whole,
     PageFull,
-}
-
-fn damaged(index: u64) -> StoreFault {
-    StoreFault::Damaged {
-        table: Table::Entries,
-        key: crate::storage::key::entry(EntryIndex(index)).to_vec(),
-    }
 }
 
 impl<S> std::fmt::Debug for Lineage<'_, S> {

@@ -38,7 +38,7 @@ impl ListHead {
     ) -> Result<Self, StoreFault> {
         match pending.get(store, Table::KeyHeads, &hashed_key.0)? {
             None => Ok(Self::default()),
-            Some(row) => Self::decode(&row).ok_or_else(|| damaged(Table::KeyHeads, &hashed_key.0)),
+            Some(row) => Self::decode(&row).ok_or_else(|| Table::KeyHeads.damaged(&hashed_key.0)),
         }
     }
 
@@ -146,13 +146,6 @@ fn stored_level(height: u32) -> Option<u8> {
     level.filter(|level| *level > 0 && height.is_multiple_of(BLOCK_HEIGHT))
 }
 
-fn damaged(table: Table, key: &[u8]) -> StoreFault {
-    StoreFault::Damaged {
-        table,
-        key: key.to_vec(),
-    }
-}
-
 /// A key's list, with random access and range proofs.
 pub(crate) struct KeyList<'a, S> {
     store: &'a S,
@@ -178,7 +171,7 @@ impl<'a, S: Store> KeyList<'a, S> {
     /// Opens the list of a row of [`Table::KeyHeads`].
     pub(super) fn of_head(store: &'a S, row: &Row) -> Result<Self, StoreFault> {
         let parsed = Hash::from_slice(&row.key).zip(ListHead::decode(&row.value));
-        let (key_hash, head) = parsed.ok_or_else(|| damaged(Table::KeyHeads, &row.key))?;
+        let (key_hash, head) = parsed.ok_or_else(|| Table::KeyHeads.damaged(&row.key))?;
         Ok(Self {
             store,
             key_hash,
@@ -200,18 +193,18 @@ impl<'a, S: Store> KeyList<'a, S> {
             for (level, number, root) in roots {
                 let at = key::key_hash(&self.key_hash, level, number);
                 if self.store.get(Table::KeyHashes, &at)?.as_deref() != Some(&root) {
-                    return Err(damaged(Table::KeyHashes, &at));
+                    return Err(Table::KeyHashes.damaged(&at));
                 }
             }
             if tree.size() != (number + 1) * BLOCK {
-                return Err(damaged(Table::KeyBlocks, &self.key_hash.0));
+                return Err(Table::KeyBlocks.damaged(&self.key_hash.0));
             }
         }
 
         if self.head.tree.peaks().starts_with(tree.peaks()) {
             Ok(())
         } else {
-            Err(damaged(Table::KeyBlocks, &self.key_hash.0))
+            Err(Table::KeyBlocks.damaged(&self.key_hash.0))
         }
     }
 
@@ -229,7 +222,7 @@ impl<'a, S: Store> KeyList<'a, S> {
         let key_hash = self.key_hash;
         let within = usize::try_from(position % BLOCK).unwrap_or(usize::MAX);
         let found = self.block(number)?.get(within).copied();
-        found.ok_or_else(|| damaged(Table::KeyBlocks, &key::key_block(&key_hash, number)))
+        found.ok_or_else(|| Table::KeyBlocks.damaged(&key::key_block(&key_hash, number)))
     }
 
     /// Returns the first position whose index is not below `index`; the count when there is none.
@@ -267,7 +260,7 @@ impl<'a, S: Store> KeyList<'a, S> {
             let block = row
                 .as_deref()
                 .and_then(indexes::decode)
-                .ok_or_else(|| damaged(Table::KeyBlocks, &at))?;
+                .ok_or_else(|| Table::KeyBlocks.damaged(&at))?;
             self.blocks.insert(number, block);
         }
 
@@ -295,7 +288,7 @@ impl<'a, S: Store> KeyList<'a, S> {
             )?,
         };
 
-        root_over(&hashes).ok_or_else(|| damaged(Table::KeyHashes, &self.key_hash.0))
+        root_over(&hashes).ok_or_else(|| Table::KeyHashes.damaged(&self.key_hash.0))
     }
 
     /// Hashes at most one block of indexes.
@@ -323,7 +316,7 @@ impl<'a, S: Store> KeyList<'a, S> {
         if roots.len() as u64 == count {
             Ok(roots)
         } else {
-            Err(damaged(Table::KeyHashes, &from))
+            Err(Table::KeyHashes.damaged(&from))
         }
     }
 }

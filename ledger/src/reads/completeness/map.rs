@@ -77,10 +77,7 @@ impl Page {
     fn read(pending: &PendingRows, store: &impl Store, at: &[u8]) -> Result<Self, StoreFault> {
         match pending.get(store, Table::KeyMap, at)? {
             None => Ok(Self::default()),
-            Some(row) => Self::decode(&row).ok_or_else(|| StoreFault::Damaged {
-                table: Table::KeyMap,
-                key: at.to_vec(),
-            }),
+            Some(row) => Self::decode(&row).ok_or_else(|| Table::KeyMap.damaged(at)),
         }
     }
 
@@ -352,10 +349,7 @@ pub(crate) fn prove(store: &impl Store, key: &Hash) -> Result<MapProof, StoreFau
         }
     }
 
-    Err(StoreFault::Damaged {
-        table: Table::KeyMap,
-        key: key.0.to_vec(),
-    })
+    Err(Table::KeyMap.damaged(&key.0))
 }
 
 #[cfg(test)]

@@ -12,8 +12,8 @@ use super::list::{KeyList, ListHead};
 use super::map;
 use crate::crypto::hash::Hash;
 use crate::ids::EntryIndex;
-use crate::storage::key;
-use crate::storage::store::{Change, Changes, Direction, KeyRange, Row, Store, StoreFault, Table};
+use crate::storage::scan;
+use crate::storage::store::{Change, Changes, Row, Store, StoreFault, Table};
 
 /// A row of [`Table::KeyIndex`]: the first key whose list is still to be checked.
 const UNCHECKED_FROM: &[u8] = b"lists";
@@ -148,13 +148,7 @@ impl<'a, S: Store> Heads<'a, S> {
 
     fn next(&mut self) -> Result<Option<Row>, StoreFault> {
         if self.page.is_empty() {
-            let range = KeyRange {
-                from: &self.from,
-                to: &key::prefix_end(&[]),
-            };
-            let page =
-                self.store
-                    .scan(Table::KeyHeads, range, Direction::Ascending, HEADS_AT_ONCE)?;
+            let page = scan::page(self.store, Table::KeyHeads, &[], &self.from, HEADS_AT_ONCE)?;
             if let Some(last) = page.last() {
                 self.from = after(&last.key);
             }

@@ -2,11 +2,10 @@
 
 use proofline_proto::v1;
 
-use super::{LOOKED_AT_MAX, apply_version, page_start, scoped_id};
+use super::{LOOKED_AT_MAX, apply_version, scoped_id, tenant_page};
 use crate::state::products;
-use crate::storage::key;
 use crate::storage::row::{AgentRow, decode};
-use crate::storage::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
+use crate::storage::store::{Row, Store, StoreFault, Table};
 use crate::storage::writes::{RowCache, WriteSet};
 
 /// Lists a tenant's agents in one state, or in any if `state` is unspecified, and returns the next
@@ -23,16 +22,12 @@ pub fn agents(
     limit: usize,
 ) -> Result<(Vec<v1::AgentSummary>, String), StoreFault> {
     let mut found = Vec::new();
-    let range = KeyRange {
-        from: &page_start(tenant, after),
-        to: &key::prefix_end(&key::text(tenant)),
-    };
     let version = apply_version(store)?;
     let mut cache = RowCache::default();
     let writes = WriteSet::new(store, &mut cache);
     let in_any = state == v1::AgentState::Unspecified;
     let looked_at = if in_any { limit } else { LOOKED_AT_MAX };
-    let rows = store.scan(Table::Agents, range, Direction::Ascending, looked_at)?;
+    let rows = tenant_page(store, Table::Agents, tenant, after, looked_at)?;
 
     for row in &rows {
         let agent = agent_summary(&writes, tenant, row, version)?;

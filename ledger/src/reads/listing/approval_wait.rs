@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proofline_proto::v1;
 use v1::{entry_core, event};
 
-use super::decisions::recorded_at;
+use super::intents::recorded_at;
 use crate::entry;
 use crate::ids::{EntryIndex, Position};
 use crate::limits::APPROVAL_WAITS_NS;

@@ -9,7 +9,8 @@ use crate::events::collector_memory;
 use crate::storage::fact_rows::{SessionCounts, SessionTraits};
 use crate::storage::key;
 use crate::storage::row::{self, SessionRow};
-use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::scan;
+use crate::storage::store::{Store, StoreFault, Table};
 
 /// The sessions that one page of [`find_issuers`] reads.
 const SESSIONS_PER_PAGE: usize = 20_000;
@@ -82,16 +83,8 @@ pub fn find_issuers(
     request: &v1::FindIssuersRequest,
 ) -> Result<v1::FindIssuersResponse, StoreFault> {
     let tenant = key::text(&request.tenant_id);
-    let range = KeyRange {
-        from: &page_start(&request.tenant_id, &request.after),
-        to: &key::prefix_end(&tenant),
-    };
-    let rows = store.scan(
-        Table::Sessions,
-        range,
-        Direction::Ascending,
-        SESSIONS_PER_PAGE,
-    )?;
+    let from = page_start(&request.tenant_id, &request.after);
+    let rows = scan::page(store, Table::Sessions, &tenant, &from, SESSIONS_PER_PAGE)?;
 
     let mut found = BTreeSet::new();
     for row in &rows {

@@ -5,7 +5,7 @@ use proofline_proto::{
     v1::{self, AgentState, CallState, event::Body},
 };
 
-use super::decisions::{named_intent, recorded_at, unresolved_intent};
+use super::intents::{named_intent, recorded_at, unresolved_intent};
 use crate::commands::containment::cover_of_event;
 use crate::entry::{self, damaged};
 use crate::events::batch::collector::check_scope;
@@ -184,7 +184,7 @@ pub fn open_calls(
     let mut intents = Vec::new();
     for index in indexes.into_iter().map(EntryIndex) {
         let (core, event) = recorded_at(store, index)?;
-        if cover_of_event(&mut sessions, &writes, &event, agent_of(&event))?
+        if cover_of_event(&mut sessions, &writes, &event, event.agent_id())?
             .all
             .contains(&containment_id)
             && !is_dismissed_prompt(store, &core)?
@@ -229,7 +229,7 @@ fn is_dismissed_prompt(store: &impl Store, core: &v1::EntryCore) -> Result<bool,
 /// Returns whether a built-in check would deny a recorded event now.
 pub(super) fn is_stopped(writes: &WriteSet<'_>, event: &v1::Event) -> Result<bool, StoreFault> {
     let head: HeadRow = writes.read(Table::Head, key::SINGLE)?.unwrap_or_default();
-    let agent = agent_of(event);
+    let agent = event.agent_id();
     let registration =
         products::registration(writes, (&event.tenant_id, agent), head.apply_version)?;
     let is_suspended = registration.is_some_and(|row| {
@@ -243,14 +243,6 @@ pub(super) fn is_stopped(writes: &WriteSet<'_>, event: &v1::Event) -> Result<boo
     Ok(is_suspended
         || head.unconfirmed
         || (head.contained > 0 && !cover_of_event(&mut sessions, writes, event, agent)?.is_empty()))
-}
-
-fn agent_of(event: &v1::Event) -> &str {
-    event
-        .attribution
-        .as_ref()
-        .and_then(|it| it.agent.as_ref())
-        .map_or("", |agent| &agent.agent_id)
 }
 
 fn event_at(store: &impl Store, index: EntryIndex) -> Result<Option<v1::Event>, StoreFault> {

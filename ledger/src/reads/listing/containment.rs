@@ -107,10 +107,7 @@ fn containment_change(store: &impl Store, key: Vec<u8>) -> Result<ContainmentEnt
                 containment,
             })
         }
-        Some(_) | None => Err(StoreFault::Damaged {
-            table: Table::ContainmentLog,
-            key,
-        }),
+        Some(_) | None => Err(Table::ContainmentLog.damaged(&key)),
     }
 }
 
@@ -151,10 +148,7 @@ pub fn containments(
 }
 
 fn containment(store: &impl Store, id: u64) -> Result<v1::ContainmentSummary, StoreFault> {
-    let damaged = || StoreFault::Damaged {
-        table: Table::ContainmentCases,
-        key: id.to_be_bytes().to_vec(),
-    };
+    let damaged = || Table::ContainmentCases.damaged(&id.to_be_bytes());
     let case: CaseRow =
         row::read(store, Table::ContainmentCases, &id.to_be_bytes())?.ok_or_else(damaged)?;
     Ok(case.summary(id))

@@ -11,7 +11,8 @@ use crate::ids::{EntryIndex, Epoch, Lane, Sequence};
 use crate::limits::{BATCH_EVENTS_MAX, LOOKED_AT_MAX};
 use crate::storage::key;
 use crate::storage::row::{self, HeadRow, StatementRow, decode};
-use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::scan;
+use crate::storage::store::{Store, StoreFault, Table};
 
 /// Returns the next page of a lane's events. It ends with the batch that takes it beyond
 /// [`BATCH_EVENTS_MAX`] entries.
@@ -30,17 +31,14 @@ pub fn lane_events(
         Epoch(request.after_epoch),
         Sequence(request.after_sequence.saturating_add(1)),
     );
-    let range = KeyRange {
-        from: &from,
-        to: &key::prefix_end(&key::lane(collector, lane)),
-    };
 
     let mut page = v1::ListLaneEventsResponse::default();
     let mut entries_read = 0;
-    for row in store.scan(
+    for row in scan::page(
+        store,
         Table::Statements,
-        range,
-        Direction::Ascending,
+        &key::lane(collector, lane),
+        &from,
         LOOKED_AT_MAX,
     )? {
         let StatementRow {
@@ -49,10 +47,7 @@ pub fn lane_events(
             first_index,
             ..
         } = decode(Table::Statements, &row.key, &row.value)?;
-        let statement = statement.ok_or(StoreFault::Damaged {
-            table: Table::Statements,
-            key: row.key,
-        })?;
+        let statement = statement.ok_or_else(|| Table::Statements.damaged(&row.key))?;
 
         for index in (first_index..).take(statement.event_count as usize) {
             page.events.extend(lane_event(store, EntryIndex(index))?);

@@ -55,10 +55,7 @@ pub fn signatures(
         );
         let statement = row::read::<StatementRow>(store, Table::Statements, &key)?
             .and_then(|row| row.statement);
-        let statement = statement.ok_or_else(|| StoreFault::Damaged {
-            table: Table::Statements,
-            key: key.to_vec(),
-        })?;
+        let statement = statement.ok_or_else(|| Table::Statements.damaged(&key))?;
         bytes += statement.encoded_len();
         page.statements.push(statement);
 

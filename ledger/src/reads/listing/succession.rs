@@ -9,7 +9,8 @@ use crate::prepare::PreparedBatch;
 use crate::storage::key;
 use crate::storage::lists::{self, ListFilter, ListKind};
 use crate::storage::row::{self, HeadRow, NodeRow, StatementRow};
-use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::storage::scan;
+use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::{RowCache, WriteSet};
 
 /// Returns the genesis of the state's own log, or of an earlier one.
@@ -130,15 +131,7 @@ pub fn command_index(
 /// [`StoreFault`] when the store fails.
 pub fn grants_of(store: &impl Store, spiffe_id: &str) -> Result<Vec<v1::RoleGrant>, StoreFault> {
     let from = key::text(spiffe_id);
-    let rows = store.scan(
-        Table::Grants,
-        KeyRange {
-            from: &from,
-            to: &key::prefix_end(&from),
-        },
-        Direction::Ascending,
-        usize::MAX,
-    )?;
+    let rows = scan::first_page(store, Table::Grants, &from, usize::MAX)?;
     let grants = rows.iter().filter_map(|row| key::parse_grant(&row.key));
     Ok(grants
         .map(|(spiffe_id, role, tenant_id)| v1::RoleGrant {
@@ -169,15 +162,7 @@ pub fn registrar_keys(store: &impl Store) -> Result<Vec<Vec<u8>>, StoreFault> {
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn retired_nodes(store: &impl Store) -> Result<Vec<v1::NodeKey>, StoreFault> {
-    let rows = store.scan(
-        Table::Nodes,
-        KeyRange {
-            from: &[],
-            to: &key::prefix_end(&[]),
-        },
-        Direction::Ascending,
-        usize::MAX,
-    )?;
+    let rows = scan::first_page(store, Table::Nodes, &[], usize::MAX)?;
     let nodes = rows
         .iter()
         .map(|stored| row::decode::<NodeRow>(Table::Nodes, &stored.key, &stored.value))

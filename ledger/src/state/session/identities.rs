@@ -130,10 +130,7 @@ impl OpenSession {
 
         let uses = &mut self.uses;
         let is_observed = event.vantage() != v1::Vantage::SelfReported;
-        let named = event
-            .attribution
-            .as_ref()
-            .and_then(|it| it.credential.as_ref());
+        let named = event.credential();
         let named = named.map_or("", |credential| &credential.credential_id);
         let mut has_changed = is_observed && !named.is_empty() && named != uses.current_credential;
         if has_changed {

@@ -9,17 +9,13 @@ use proofline_proto::{
     v1::{Approval, ApprovalState, AwaitApprovalsRequest, AwaitApprovalsResponse, Verdict},
 };
 use tokio::time::Instant;
-use tonic::Status;
+use tonic::{Request, Status};
 
 use super::{
-    NodeContext,
+    NodeContext, authenticate,
     status::{malformed, retryable_status, shutting_down, unknown},
 };
-use crate::{
-    api::access::{Caller, check_collector},
-    raft::replica::Progress,
-    storage::state::StateDb,
-};
+use crate::{api::access::check_collector, raft::replica::Progress, storage::state::StateDb};
 
 /// Maximum intents per request.
 const INTENTS_MAX: usize = 64;
@@ -27,15 +23,15 @@ const INTENTS_MAX: usize = 64;
 const WAIT_MAX: Duration = Duration::from_secs(25);
 
 impl NodeContext {
-    pub(super) async fn approvals_of(
+    pub(super) async fn await_approvals(
         &self,
-        caller: &Caller,
-        request: AwaitApprovalsRequest,
+        request: Request<AwaitApprovalsRequest>,
     ) -> Result<AwaitApprovalsResponse, Status> {
+        let (caller, request) = authenticate(request)?;
         let until = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
 
         self.check_begun()?;
-        check_collector(&self.state.view(), caller, &request.collector_id)?;
+        check_collector(&self.state.view(), &caller, &request.collector_id)?;
         if !(1..=INTENTS_MAX).contains(&request.intent_indexes.len()) {
             return Err(malformed(
                 Reason::Malformed,

@@ -23,7 +23,7 @@ use proofline_proto::{
 };
 use proofline_verifier::{LogEntry, action_of};
 use tokio_stream::wrappers::WatchStream;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
 use super::{
     LogRouter, OpenLog,
@@ -31,7 +31,7 @@ use super::{
     caller,
     entry_stream::EntryChunkStream,
     lineage::LineagePageStream,
-    open_log::{CheckpointView, fault, names_rejected, page, tenant},
+    open_log::{CheckpointView, fault, names_rejected, next_cursor, page, tenant},
     receipt::receipt,
     service::grpc_service,
     status::{beyond, refused, retryable_status, unknown},
@@ -49,7 +49,7 @@ impl OpenLog {
     async fn get_checkpoint(
         &self,
         request: Request<GetCheckpointRequest>,
-    ) -> Result<Response<GetCheckpointResponse>, Status> {
+    ) -> Result<GetCheckpointResponse, Status> {
         let caller = caller(&request)?;
         self.check_role(&caller, Rpc::GetCheckpoint, TenantScope::Everything)?;
 
@@ -72,13 +72,13 @@ impl OpenLog {
                 former,
             })
         });
-        response.await.map(Response::new)
+        response.await
     }
 
     async fn watch_checkpoints(
         &self,
         request: Request<WatchCheckpointsRequest>,
-    ) -> Result<Response<CheckpointStream>, Status> {
+    ) -> Result<CheckpointStream, Status> {
         self.check_role(
             &caller(&request)?,
             Rpc::WatchCheckpoints,
@@ -99,13 +99,13 @@ impl OpenLog {
         let published = updates.filter_map(move |_| {
             std::future::ready(log.note().map(|note| note.map(response)).transpose())
         });
-        Ok(Response::new(Box::pin(published)))
+        Ok(Box::pin(published))
     }
 
     async fn get_entry(
         &self,
         request: Request<GetEntryRequest>,
-    ) -> Result<Response<GetEntryResponse>, Status> {
+    ) -> Result<GetEntryResponse, Status> {
         let (caller, purpose) = reader(&request)?;
         let index = EntryIndex(request.into_inner().index);
         let entry = self.read(move |view| view.entry(index)).await?;
@@ -131,30 +131,25 @@ impl OpenLog {
         }
 
         self.record_read(&caller, &purpose).await?;
-        Ok(Response::new(GetEntryResponse { entry }))
+        Ok(GetEntryResponse { entry })
     }
 
     async fn read_entries(
         &self,
         request: Request<ReadEntriesRequest>,
-    ) -> Result<Response<EntryChunkStream>, Status> {
+    ) -> Result<EntryChunkStream, Status> {
         let (caller, purpose) = reader(&request)?;
         self.stream_entries(caller, &purpose, None, request.into_inner())
             .await
-            .map(Response::new)
     }
 
     async fn list_sessions(
         &self,
         request: Request<ListSessionsRequest>,
-    ) -> Result<Response<ListSessionsResponse>, Status> {
+    ) -> Result<ListSessionsResponse, Status> {
         let (caller, purpose) = reader(&request)?;
         let request = request.into_inner();
-        self.check_role(
-            &caller,
-            Rpc::ListSessions,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        self.check_tenant(&caller, Rpc::ListSessions, &request.tenant_id)?;
         self.record_read(&caller, &purpose).await?;
 
         let limit = page(request.page_size)?;
@@ -173,41 +168,33 @@ impl OpenLog {
             })
             .await?;
 
-        let next_after = match found.last() {
-            Some(last) if found.len() == limit => last.session_id.clone(),
-            _ => String::new(),
-        };
+        let next_after = next_cursor(&found, limit, |last| last.session_id.clone());
         let sessions = found.iter().map(SessionAt::summary).collect();
-        Ok(Response::new(ListSessionsResponse {
+        Ok(ListSessionsResponse {
             sessions,
             next_after,
             checkpoint_size: size.0,
-        }))
+        })
     }
 
     async fn list_session(
         &self,
         request: Request<ListSessionRequest>,
-    ) -> Result<Response<ListSessionResponse>, Status> {
+    ) -> Result<ListSessionResponse, Status> {
         let (caller, purpose) = reader(&request)?;
         let asked = request.into_inner();
-        self.check_role(
-            &caller,
-            Rpc::ListSession,
-            TenantScope::Tenant(&asked.tenant_id),
-        )?;
+        self.check_tenant(&caller, Rpc::ListSession, &asked.tenant_id)?;
         self.record_read(&caller, &purpose).await?;
 
         let limit = page(asked.page_size)?;
         self.read(move |view| session_page(view, &asked, limit))
             .await
-            .map(Response::new)
     }
 
     async fn get_inclusion_proof(
         &self,
         request: Request<GetInclusionProofRequest>,
-    ) -> Result<Response<GetInclusionProofResponse>, Status> {
+    ) -> Result<GetInclusionProofResponse, Status> {
         self.check_role(
             &caller(&request)?,
             Rpc::GetInclusionProof,
@@ -234,23 +221,21 @@ impl OpenLog {
                 leaf_hash: leaf.0.to_vec(),
             })
         });
-        proof.await.map(Response::new)
+        proof.await
     }
 
     async fn prove_own_entry(
         &self,
         request: Request<ProveOwnEntryRequest>,
-    ) -> Result<Response<ProveOwnEntryResponse>, Status> {
+    ) -> Result<ProveOwnEntryResponse, Status> {
         let caller = caller(&request)?;
-        self.own_entry(&caller, request.get_ref())
-            .await
-            .map(Response::new)
+        self.own_entry(&caller, request.get_ref()).await
     }
 
     async fn get_receipt(
         &self,
         request: Request<GetReceiptRequest>,
-    ) -> Result<Response<GetReceiptResponse>, Status> {
+    ) -> Result<GetReceiptResponse, Status> {
         self.check_role(&caller(&request)?, Rpc::GetReceipt, TenantScope::Everything)?;
         let index = EntryIndex(request.into_inner().index);
 
@@ -279,13 +264,13 @@ impl OpenLog {
             })?;
             receipt(view, index, &view.state.origin(&first), &key)
         });
-        receipt.await.map(Response::new)
+        receipt.await
     }
 
     async fn get_consistency_proof(
         &self,
         request: Request<GetConsistencyProofRequest>,
-    ) -> Result<Response<GetConsistencyProofResponse>, Status> {
+    ) -> Result<GetConsistencyProofResponse, Status> {
         self.check_role(
             &caller(&request)?,
             Rpc::GetConsistencyProof,
@@ -293,15 +278,13 @@ impl OpenLog {
         )?;
 
         let request = request.into_inner();
-        self.read(move |view| consistency(view, &request))
-            .await
-            .map(Response::new)
+        self.read(move |view| consistency(view, &request)).await
     }
 
     async fn list_attestations(
         &self,
         request: Request<ListAttestationsRequest>,
-    ) -> Result<Response<ListAttestationsResponse>, Status> {
+    ) -> Result<ListAttestationsResponse, Status> {
         self.check_role(
             &caller(&request)?,
             Rpc::ListAttestations,
@@ -322,61 +305,26 @@ impl OpenLog {
             proofline_ledger::attestations(&view.state.frozen(), EntryIndex(from_index), size)
                 .map_err(fault)
         };
-        self.read(list).await.map(Response::new)
+        self.read(list).await
     }
 
     async fn get_session_proof(
         &self,
         request: Request<GetSessionProofRequest>,
-    ) -> Result<Response<GetSessionProofResponse>, Status> {
+    ) -> Result<GetSessionProofResponse, Status> {
         let (caller, purpose) = reader(&request)?;
         let request = request.into_inner();
-        self.check_role(
-            &caller,
-            Rpc::GetSessionProof,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        self.check_tenant(&caller, Rpc::GetSessionProof, &request.tenant_id)?;
         self.record_read(&caller, &purpose).await?;
 
         let proof = self.read(move |view| session_proof(view, &request)).await?;
-        Ok(Response::new(GetSessionProofResponse {
-            proof: Some(proof),
-        }))
-    }
-
-    async fn get_facts(
-        &self,
-        request: Request<GetFactsRequest>,
-    ) -> Result<Response<GetFactsResponse>, Status> {
-        let caller = caller(&request)?;
-        self.facts(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn trace_lineage(
-        &self,
-        request: Request<TraceLineageRequest>,
-    ) -> Result<Response<LineagePageStream>, Status> {
-        let caller = caller(&request)?;
-        self.lineage(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn read_tenant_record(
-        &self,
-        request: Request<ReadTenantRecordRequest>,
-    ) -> Result<Response<TenantRecordStream>, Status> {
-        self.tenant_record(caller(&request)?, request.into_inner())
-            .await
-            .map(Response::new)
+        Ok(GetSessionProofResponse { proof: Some(proof) })
     }
 
     async fn get_registrations(
         &self,
         request: Request<GetRegistrationsRequest>,
-    ) -> Result<Response<GetRegistrationsResponse>, Status> {
+    ) -> Result<GetRegistrationsResponse, Status> {
         let caller = caller(&request)?;
         let GetRegistrationsRequest {
             collector_id: id,
@@ -402,16 +350,11 @@ impl OpenLog {
                 })?;
             tenant_id = registration.tenant_id;
         }
-        let scope = if tenant_id == "*" {
-            TenantScope::Everything
-        } else {
-            TenantScope::Tenant(&tenant_id)
-        };
+        let scope = TenantScope::of(&tenant_id);
         self.check_role(&caller, Rpc::GetRegistrations, scope)?;
 
         self.read(move |view| view.registrations(&id, &passkey_operator_ids))
             .await
-            .map(Response::new)
     }
 }
 
@@ -601,7 +544,7 @@ macro_rules! route_to_log {
         }
 
         impl LogRouter {
-            $(async fn $call(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
+            $(async fn $call(&self, request: Request<$request>) -> Result<$response, Status> {
                 self.open_for(&request).await?.$call(request).await
             })*
         }

@@ -6,17 +6,17 @@ use proofline_proto::{
     Reason,
     v1::{self, Role, browse_server::Browse, entry_core::Body},
 };
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
 use super::{
     LogRouter,
     access_log::reader,
-    caller,
+    authenticate, caller,
     open_log::{CheckpointView, blocking, fault, page, tenant},
     service::grpc_service,
     status::malformed,
 };
-use crate::api::access::{Caller, Rpc, TenantScope, check_collector, console};
+use crate::api::access::{Caller, Rpc, check_collector, console};
 
 const KEYS_MAX: usize = 1_000;
 const SUBJECTS_MAX: usize = 64;
@@ -39,7 +39,7 @@ impl LogRouter {
     async fn get_own_roles(
         &self,
         request: Request<v1::GetOwnRolesRequest>,
-    ) -> Result<Response<v1::GetOwnRolesResponse>, Status> {
+    ) -> Result<v1::GetOwnRolesResponse, Status> {
         let api = self.node()?;
         let caller = caller(&request)?;
         let named = matches!(caller, Caller::Named { .. }).then(|| caller.clone());
@@ -73,21 +73,17 @@ impl LogRouter {
         {
             api.record_read(&reader, b"");
         }
-        Ok(Response::new(response))
+        Ok(response)
     }
 
     async fn find_sessions(
         &self,
         request: Request<v1::FindSessionsRequest>,
-    ) -> Result<Response<v1::FindSessionsResponse>, Status> {
+    ) -> Result<v1::FindSessionsResponse, Status> {
         let log = self.open_for(&request).await?;
         let (caller, purpose) = reader(&request)?;
         let request = request.into_inner();
-        log.check_role(
-            &caller,
-            Rpc::FindSessions,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        log.check_tenant(&caller, Rpc::FindSessions, &request.tenant_id)?;
 
         if request
             .filter
@@ -106,13 +102,12 @@ impl LogRouter {
             find_sessions(&view.state.frozen(), &request, limit, view.size()).map_err(fault)
         })
         .await
-        .map(Response::new)
     }
 
     async fn count_keys(
         &self,
         request: Request<v1::CountKeysRequest>,
-    ) -> Result<Response<v1::CountKeysResponse>, Status> {
+    ) -> Result<v1::CountKeysResponse, Status> {
         let log = self.open_for(&request).await?;
         let (caller, purpose) = reader(&request)?;
         let request = request.into_inner();
@@ -139,21 +134,15 @@ impl LogRouter {
         log.record_read(&caller, &purpose).await?;
         log.read(move |view| count_keys(&view.state.frozen(), &request).map_err(fault))
             .await
-            .map(Response::new)
     }
 
     async fn find_issuers(
         &self,
         request: Request<v1::FindIssuersRequest>,
-    ) -> Result<Response<v1::FindIssuersResponse>, Status> {
+    ) -> Result<v1::FindIssuersResponse, Status> {
         let api = self.node()?;
-        let caller = caller(&request)?;
-        let request = request.into_inner();
-        api.check_role(
-            &caller,
-            Rpc::FindIssuers,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        let (caller, request) = authenticate(request)?;
+        api.check_tenant(&caller, Rpc::FindIssuers, &request.tenant_id)?;
 
         if request.subjects.len() > SUBJECTS_MAX {
             return Err(malformed(
@@ -164,14 +153,12 @@ impl LogRouter {
 
         api.read_applied(move |state| listing::find_issuers(state, &request))
             .await
-            .map(Response::new)
     }
 
     async fn follow_tenant(
         &self,
         request: Request<v1::FollowTenantRequest>,
-    ) -> Result<Response<BoxStream<'static, Result<v1::FollowTenantResponse, Status>>>, Status>
-    {
+    ) -> Result<BoxStream<'static, Result<v1::FollowTenantResponse, Status>>, Status> {
         let log = self.open_for(&request).await?;
         let (caller, purpose) = reader(&request)?;
         let v1::FollowTenantRequest {
@@ -200,24 +187,21 @@ impl LogRouter {
                     .await
             }
         });
-        Ok(Response::new(own.boxed()))
+        Ok(own.boxed())
     }
 
     async fn list_lane_events(
         &self,
         request: Request<v1::ListLaneEventsRequest>,
-    ) -> Result<Response<v1::ListLaneEventsResponse>, Status> {
+    ) -> Result<v1::ListLaneEventsResponse, Status> {
         let log = self.open_for(&request).await?;
-        let caller = caller(&request)?;
-        let request = request.into_inner();
+        let (caller, request) = authenticate(request)?;
         check_collector(&log.registry(), &caller, &request.collector_id)?;
 
         // Like a lane's head, this shows what is applied: a collector must learn of batches that no
         // checkpoint covers yet.
         let state = log.view()?.state;
-        blocking(move || listing::lane_events(&state.frozen(), &request).map_err(fault))
-            .await
-            .map(Response::new)
+        blocking(move || listing::lane_events(&state.frozen(), &request).map_err(fault)).await
     }
 }
 

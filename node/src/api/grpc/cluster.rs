@@ -8,7 +8,7 @@ use proofline_proto::{
     Reason,
     v1::{self, cluster_server::Cluster},
 };
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
 use super::{
     LogRouter,
@@ -47,7 +47,7 @@ impl LogRouter {
     async fn read_recent_facts(
         &self,
         request: Request<v1::ReadRecentFactsRequest>,
-    ) -> Result<Response<BoxStream<'static, Result<v1::RecentFactsPage, Status>>>, Status> {
+    ) -> Result<BoxStream<'static, Result<v1::RecentFactsPage, Status>>, Status> {
         let api = self.node()?;
         let (caller, purpose) = reader(&request)?;
         api.check_role(&caller, Rpc::ReadRecentFacts, TenantScope::Everything)?;
@@ -67,13 +67,13 @@ impl LogRouter {
             .collect();
             (!facts.is_empty()).then_some(Ok(v1::RecentFactsPage { facts }))
         });
-        Ok(Response::new(futures::stream::iter(pages).boxed()))
+        Ok(futures::stream::iter(pages).boxed())
     }
 
     async fn list_members(
         &self,
         request: Request<v1::ListMembersRequest>,
-    ) -> Result<Response<v1::ListMembersResponse>, Status> {
+    ) -> Result<v1::ListMembersResponse, Status> {
         caller(&request)?;
         let api = self.node()?;
         api.check_begun()?;
@@ -96,18 +96,18 @@ impl LogRouter {
         };
 
         let last_committed = api.progress.borrow().last_committed;
-        Ok(Response::new(v1::ListMembersResponse {
+        Ok(v1::ListMembersResponse {
             voters: membership.voter_ids().filter_map(voter).collect(),
             version: membership.log_id().map_or(0, |at| at.index),
             log_servers: api.log_servers.current(),
             time_unix_ns: unix_ns().max(last_committed.0),
-        }))
+        })
     }
 
     async fn announce_log_server(
         &self,
         request: Request<v1::LogServer>,
-    ) -> Result<Response<v1::AnnounceLogServerResponse>, Status> {
+    ) -> Result<v1::AnnounceLogServerResponse, Status> {
         let api = self.node()?;
         let caller = caller(&request)?;
         api.check_role(&caller, Rpc::AnnounceLogServer, TenantScope::Everything)?;
@@ -134,13 +134,13 @@ impl LogRouter {
                 "this node knows too many servers of ended logs",
             ));
         }
-        Ok(Response::new(v1::AnnounceLogServerResponse {}))
+        Ok(v1::AnnounceLogServerResponse {})
     }
 
     async fn get_admission_inputs(
         &self,
         request: Request<v1::GetAdmissionInputsRequest>,
-    ) -> Result<Response<v1::GetAdmissionInputsResponse>, Status> {
+    ) -> Result<v1::GetAdmissionInputsResponse, Status> {
         let api = self.node()?;
         api.check_role(
             &caller(&request)?,
@@ -155,27 +155,25 @@ impl LogRouter {
                 retired: listing::retired_nodes(state)?,
             })
         });
-        read.await.map(Response::new)
+        read.await
     }
 
     async fn prove_signers(
         &self,
         request: Request<v1::ProveSignersRequest>,
-    ) -> Result<Response<v1::GetRegistrationsResponse>, Status> {
+    ) -> Result<v1::GetRegistrationsResponse, Status> {
         let caller = caller(&request)?;
         let log = self
             .open(Some(request.get_ref().log), Some(&caller))
             .await?;
         log.check_role(&caller, Rpc::ProveSigners, TenantScope::AnyTenant)?;
-        log.read(|view| view.registrations("", &[]))
-            .await
-            .map(Response::new)
+        log.read(|view| view.registrations("", &[])).await
     }
 
     async fn finish_backup(
         &self,
         request: Request<v1::FinishBackupRequest>,
-    ) -> Result<Response<v1::FinishBackupResponse>, Status> {
+    ) -> Result<v1::FinishBackupResponse, Status> {
         let api = self.node()?;
         api.check_role(
             &caller(&request)?,
@@ -202,38 +200,34 @@ impl LogRouter {
                 .map_err(|error| Status::internal(format!("cannot record the backup: {error}")))
         })
         .await?;
-        Ok(Response::new(v1::FinishBackupResponse {}))
+        Ok(v1::FinishBackupResponse {})
     }
 
     async fn accept_clock(
         &self,
         request: Request<v1::AcceptClockRequest>,
-    ) -> Result<Response<v1::AcceptClockResponse>, Status> {
+    ) -> Result<v1::AcceptClockResponse, Status> {
         let api = self.node()?;
         let caller = caller(&request)?;
         api.check_role(&caller, Rpc::AcceptClock, TenantScope::Everything)?;
 
         tracing::info!(%caller, "accepting the system clocks was requested");
-        Ok(Response::new(api.accept_clocks(request.into_inner()).await))
+        Ok(api.accept_clocks(request.into_inner()).await)
     }
 
     async fn list_loss_reports(
         &self,
         request: Request<v1::ListLossReportsRequest>,
-    ) -> Result<Response<v1::LossReportList>, Status> {
+    ) -> Result<v1::LossReportList, Status> {
         let api = self.node()?;
         let caller = caller(&request)?;
         let tenant = request.into_inner().tenant_id;
-        let scope = if tenant == "*" {
-            TenantScope::Everything
-        } else {
-            TenantScope::Tenant(&tenant)
-        };
+        let scope = TenantScope::of(&tenant);
         api.check_role(&caller, Rpc::ListLossReports, scope)?;
 
         let state = api.state.view();
         let reports =
             blocking(move || listing::loss_reports(&*state, &tenant).map_err(fault)).await?;
-        Ok(Response::new(v1::LossReportList { reports }))
+        Ok(v1::LossReportList { reports })
     }
 }

@@ -18,10 +18,10 @@ use proofline_proto::{
     },
 };
 use tokio::sync::watch;
-use tonic::Status;
+use tonic::{Request, Status};
 
 use super::{
-    NodeContext,
+    NodeContext, authenticate,
     open_log::page,
     status::{beyond_log, malformed, retryable_status},
 };
@@ -44,16 +44,12 @@ pub(super) type ContainmentStream =
     Pin<Box<dyn Stream<Item = Result<WatchContainmentResponse, Status>> + Send>>;
 
 impl NodeContext {
-    pub(super) async fn containments(
+    pub(super) async fn list_containments(
         &self,
-        caller: &Caller,
-        request: ListContainmentsRequest,
+        request: Request<ListContainmentsRequest>,
     ) -> Result<ListContainmentsResponse, Status> {
-        self.check_role(
-            caller,
-            Rpc::ListContainments,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::ListContainments, &request.tenant_id)?;
 
         let limit = page(request.page_size)?.min(PAGE_MAX);
         let wanted = if request.released {
@@ -89,16 +85,12 @@ impl NodeContext {
         })
     }
 
-    pub(super) async fn containment_statuses(
+    pub(super) async fn get_containment_status(
         &self,
-        caller: &Caller,
-        request: GetContainmentStatusRequest,
+        request: Request<GetContainmentStatusRequest>,
     ) -> Result<GetContainmentStatusResponse, Status> {
-        self.check_role(
-            caller,
-            Rpc::GetContainmentStatus,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::GetContainmentStatus, &request.tenant_id)?;
         if !(1..=SUBJECTS_MAX).contains(&request.subjects.len()) {
             return Err(malformed(
                 Reason::Malformed,
@@ -115,11 +107,11 @@ impl NodeContext {
         })
     }
 
-    pub(super) async fn watch(
+    pub(super) async fn watch_containment(
         &self,
-        caller: Caller,
-        request: WatchContainmentRequest,
+        request: Request<WatchContainmentRequest>,
     ) -> Result<ContainmentStream, Status> {
+        let (caller, request) = authenticate(request)?;
         let watcher = ContainmentWatcher {
             api: self.clone(),
             caller,
@@ -183,11 +175,7 @@ struct ContainmentWatcher {
 impl ContainmentWatcher {
     /// A role that was revoked ends the stream within a heartbeat.
     fn check(&self) -> Result<(), Status> {
-        let scope = if self.tenant == "*" {
-            TenantScope::Everything
-        } else {
-            TenantScope::Tenant(&self.tenant)
-        };
+        let scope = TenantScope::of(&self.tenant);
         self.api
             .check_role(&self.caller, Rpc::WatchContainment, scope)
     }

@@ -20,10 +20,13 @@ use proofline_proto::{
         WatchContainmentRequest, control_server::Control,
     },
 };
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
 use super::{
-    NodeContext, caller, containment::ContainmentStream, open_log::page, service::grpc_service,
+    NodeContext, authenticate, caller,
+    containment::ContainmentStream,
+    open_log::{next_cursor, page},
+    service::grpc_service,
 };
 use crate::{
     api::access::{Rpc, TenantScope},
@@ -65,7 +68,7 @@ impl NodeContext {
     async fn submit_command(
         &self,
         request: Request<SubmitCommandRequest>,
-    ) -> Result<Response<SubmitCommandResponse>, Status> {
+    ) -> Result<SubmitCommandResponse, Status> {
         let caller = caller(&request)?;
         let command = request
             .into_inner()
@@ -88,10 +91,7 @@ impl NodeContext {
         let settled = match self.submit(item::Item::Command(command.clone())).await {
             Ok(settled) => settled,
             Err(refusal) => {
-                return self
-                    .replay_response(command, refusal)
-                    .await
-                    .map(Response::new);
+                return self.replay_response(command, refusal).await;
             }
         };
 
@@ -99,7 +99,7 @@ impl NodeContext {
             Some(propose_response::Outcome::Commanded(done)) => {
                 let index = EntryIndex(done.index);
                 let entry = self.entry_in_any_log(index).await?;
-                Ok(Response::new(SubmitCommandResponse { entry, ..done }))
+                Ok(SubmitCommandResponse { entry, ..done })
             }
             _ => Err(Status::internal(
                 "the leader answered another kind of request",
@@ -110,14 +110,9 @@ impl NodeContext {
     async fn list_agents(
         &self,
         request: Request<ListAgentsRequest>,
-    ) -> Result<Response<ListAgentsResponse>, Status> {
-        let caller = caller(&request)?;
-        let request = request.into_inner();
-        self.check_role(
-            &caller,
-            Rpc::ListAgents,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+    ) -> Result<ListAgentsResponse, Status> {
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::ListAgents, &request.tenant_id)?;
 
         let limit = page(request.page_size)?;
         let state = AgentState::try_from(request.state)
@@ -134,13 +129,13 @@ impl NodeContext {
                 )
             })
             .await?;
-        Ok(Response::new(ListAgentsResponse { agents, next_after }))
+        Ok(ListAgentsResponse { agents, next_after })
     }
 
     async fn list_collectors(
         &self,
         request: Request<ListCollectorsRequest>,
-    ) -> Result<Response<ListCollectorsResponse>, Status> {
+    ) -> Result<ListCollectorsResponse, Status> {
         let caller = caller(&request)?;
         let ListCollectorsRequest {
             after_collector_id: after,
@@ -162,165 +157,20 @@ impl NodeContext {
         };
         let collectors = self.read_applied(read).await?;
 
-        let last = collectors
-            .last()
-            .and_then(|collector| collector.registration.as_ref())
-            .map(|registration| registration.collector_id.clone());
-        let next_after = if collectors.len() == limit {
-            last.unwrap_or_default()
-        } else {
-            String::new()
-        };
-        Ok(Response::new(ListCollectorsResponse {
+        let next_after = next_cursor(&collectors, limit, |last| {
+            let registration = last.registration.as_ref();
+            registration.map_or_else(String::new, |it| it.collector_id.clone())
+        });
+        Ok(ListCollectorsResponse {
             collectors,
             next_after,
-        }))
-    }
-
-    async fn list_containments(
-        &self,
-        request: Request<ListContainmentsRequest>,
-    ) -> Result<Response<ListContainmentsResponse>, Status> {
-        let caller = caller(&request)?;
-        self.containments(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn get_containment_status(
-        &self,
-        request: Request<GetContainmentStatusRequest>,
-    ) -> Result<Response<GetContainmentStatusResponse>, Status> {
-        let caller = caller(&request)?;
-        self.containment_statuses(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn watch_containment(
-        &self,
-        request: Request<WatchContainmentRequest>,
-    ) -> Result<Response<ContainmentStream>, Status> {
-        let caller = caller(&request)?;
-        self.watch(caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn list_outlets(
-        &self,
-        request: Request<ListOutletsRequest>,
-    ) -> Result<Response<ListOutletsResponse>, Status> {
-        let caller = caller(&request)?;
-        self.outlets_of(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn list_deliveries(
-        &self,
-        request: Request<ListDeliveriesRequest>,
-    ) -> Result<Response<ListDeliveriesResponse>, Status> {
-        let caller = caller(&request)?;
-        self.deliveries(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn after_containment(
-        &self,
-        request: Request<AfterContainmentRequest>,
-    ) -> Result<Response<AfterContainmentResponse>, Status> {
-        let caller = caller(&request)?;
-        self.after(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn get_rules(
-        &self,
-        request: Request<GetRulesRequest>,
-    ) -> Result<Response<GetRulesResponse>, Status> {
-        let caller = caller(&request)?;
-        self.rules(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn list_approvals(
-        &self,
-        request: Request<ListApprovalsRequest>,
-    ) -> Result<Response<ListApprovalsResponse>, Status> {
-        let caller = caller(&request)?;
-        self.approvals(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn list_unresolved(
-        &self,
-        request: Request<ListUnresolvedRequest>,
-    ) -> Result<Response<ListUnresolvedResponse>, Status> {
-        let caller = caller(&request)?;
-        self.unresolved(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn list_servers(
-        &self,
-        request: Request<ListServersRequest>,
-    ) -> Result<Response<ListServersResponse>, Status> {
-        let caller = caller(&request)?;
-        self.servers(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn list_tools(
-        &self,
-        request: Request<ListToolsRequest>,
-    ) -> Result<Response<ListToolsResponse>, Status> {
-        let caller = caller(&request)?;
-        self.tools(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn list_purposes(
-        &self,
-        request: Request<ListPurposesRequest>,
-    ) -> Result<Response<ListPurposesResponse>, Status> {
-        let caller = caller(&request)?;
-        self.purposes(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn list_incidents(
-        &self,
-        request: Request<ListIncidentsRequest>,
-    ) -> Result<Response<ListIncidentsResponse>, Status> {
-        let caller = caller(&request)?;
-        self.incidents(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn list_holds(
-        &self,
-        request: Request<ListHoldsRequest>,
-    ) -> Result<Response<ListHoldsResponse>, Status> {
-        let caller = caller(&request)?;
-        self.holds(&caller, request.into_inner())
-            .await
-            .map(Response::new)
+        })
     }
 
     async fn list_operators(
         &self,
         request: Request<ListOperatorsRequest>,
-    ) -> Result<Response<ListOperatorsResponse>, Status> {
+    ) -> Result<ListOperatorsResponse, Status> {
         self.check_role(
             &caller(&request)?,
             Rpc::ListOperators,
@@ -335,25 +185,20 @@ impl NodeContext {
             })
             .await?;
 
-        let last = operators
-            .last()
-            .and_then(|summary| summary.operator.as_ref())
-            .map(|operator| operator.operator_id.clone());
-        let next_after = if operators.len() == limit {
-            last.unwrap_or_default()
-        } else {
-            String::new()
-        };
-        Ok(Response::new(ListOperatorsResponse {
+        let next_after = next_cursor(&operators, limit, |last| {
+            let operator = last.operator.as_ref();
+            operator.map_or_else(String::new, |it| it.operator_id.clone())
+        });
+        Ok(ListOperatorsResponse {
             operators,
             next_after,
-        }))
+        })
     }
 
     async fn list_grants(
         &self,
         request: Request<ListGrantsRequest>,
-    ) -> Result<Response<ListGrantsResponse>, Status> {
+    ) -> Result<ListGrantsResponse, Status> {
         self.check_role(&caller(&request)?, Rpc::ListGrants, TenantScope::Everything)?;
 
         let request = request.into_inner();
@@ -361,13 +206,13 @@ impl NodeContext {
         let (grants, next_after) = self
             .read_applied(move |applied| listing::grants(applied, &request.after, limit))
             .await?;
-        Ok(Response::new(ListGrantsResponse { grants, next_after }))
+        Ok(ListGrantsResponse { grants, next_after })
     }
 
     async fn cluster_status(
         &self,
         request: Request<ClusterStatusRequest>,
-    ) -> Result<Response<ClusterStatusResponse>, Status> {
+    ) -> Result<ClusterStatusResponse, Status> {
         self.check_role(
             &caller(&request)?,
             Rpc::ClusterStatus,
@@ -384,51 +229,37 @@ impl NodeContext {
         let nodes = status.nodes.clone();
         let redundancy = Some(self.read_applied(move |_| node.redundancy(&nodes)).await?);
 
-        Ok(Response::new(ClusterStatusResponse {
+        Ok(ClusterStatusResponse {
             tenants_without_retention,
             redundancy,
             clients,
             ..status
-        }))
+        })
     }
 
     async fn change_membership(
         &self,
         request: Request<ChangeMembershipRequest>,
-    ) -> Result<Response<ChangeMembershipResponse>, Status> {
+    ) -> Result<ChangeMembershipResponse, Status> {
         let caller = caller(&request)?;
         self.check_role(&caller, Rpc::ChangeMembership, TenantScope::Everything)?;
         tracing::info!(%caller, "a membership change was requested");
-        self.change_members(&caller, request.into_inner())
-            .await
-            .map(Response::new)
+        self.change_members(&caller, request.into_inner()).await
     }
 
     async fn put_certificates(
         &self,
         request: Request<PutCertificatesRequest>,
-    ) -> Result<Response<PutCertificatesResponse>, Status> {
+    ) -> Result<PutCertificatesResponse, Status> {
         let caller = caller(&request)?;
         self.check_role(&caller, Rpc::PutCertificates, TenantScope::Everything)?;
-        self.keep_certificates(&caller, request.into_inner())
-            .await
-            .map(Response::new)
+        self.keep_certificates(&caller, request.into_inner()).await
     }
 
     async fn get_certificates(
         &self,
         request: Request<GetCertificatesRequest>,
-    ) -> Result<Response<GetCertificatesResponse>, Status> {
-        self.kept_certificates(request).await.map(Response::new)
-    }
-
-    async fn list_token_keys(
-        &self,
-        request: Request<ListTokenKeysRequest>,
-    ) -> Result<Response<ListTokenKeysResponse>, Status> {
-        let caller = caller(&request)?;
-        self.token_keys(&caller, request.into_inner())
-            .await
-            .map(Response::new)
+    ) -> Result<GetCertificatesResponse, Status> {
+        self.kept_certificates(request).await
     }
 }

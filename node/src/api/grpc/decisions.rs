@@ -15,15 +15,15 @@ use proofline_proto::{
     },
 };
 use prost::Message as _;
-use tonic::Status;
+use tonic::{Request, Status};
 
 use super::{
-    NodeContext, OpenLog,
-    open_log::{CheckpointView, fault, page, tenant},
+    NodeContext, OpenLog, authenticate,
+    open_log::{CheckpointView, fault, next_cursor, page, tenant},
     status::unknown,
 };
 use crate::{
-    api::access::{Caller, Rpc, TenantScope, check_collector},
+    api::access::{Rpc, TenantScope, check_collector},
     storage::state::StateDb,
 };
 
@@ -33,11 +33,11 @@ const ACTIVATIONS_MAX: usize = 100;
 const TOOL_CURSOR_BYTES: usize = 16;
 
 impl OpenLog {
-    pub(super) async fn facts(
+    pub(super) async fn get_facts(
         &self,
-        caller: &Caller,
-        request: GetFactsRequest,
+        request: Request<GetFactsRequest>,
     ) -> Result<GetFactsResponse, Status> {
+        let (caller, request) = authenticate(request)?;
         let index = EntryIndex(request.index);
         let read = move |view: &CheckpointView| {
             Ok((
@@ -49,7 +49,7 @@ impl OpenLog {
 
         let tenant = tenant(&entry);
         self.check_role(
-            caller,
+            &caller,
             Rpc::GetFacts,
             TenantScope::OwnerTenant(tenant.as_deref()),
         )?;
@@ -68,21 +68,21 @@ impl OpenLog {
 }
 
 impl NodeContext {
-    pub(super) async fn rules(
+    pub(super) async fn get_rules(
         &self,
-        caller: &Caller,
-        request: GetRulesRequest,
+        request: Request<GetRulesRequest>,
     ) -> Result<GetRulesResponse, Status> {
+        let (caller, request) = authenticate(request)?;
         if !request.collector_id.is_empty() {
             self.check_begun()?;
-            check_collector(&self.state.view(), caller, &request.collector_id)?;
+            check_collector(&self.state.view(), &caller, &request.collector_id)?;
             return self
                 .read_applied(move |applied| listing::active_rules(applied, request.known_index))
                 .await;
         }
 
         // Rules apply to the events of every tenant, so a role for any tenant suffices.
-        self.check_role(caller, Rpc::GetRules, TenantScope::AnyTenant)?;
+        self.check_role(&caller, Rpc::GetRules, TenantScope::AnyTenant)?;
         let sets = self
             .read_applied(|applied| listing::rule_sets(applied, ACTIVATIONS_MAX))
             .await?;
@@ -125,16 +125,12 @@ impl NodeContext {
         })
     }
 
-    pub(super) async fn approvals(
+    pub(super) async fn list_approvals(
         &self,
-        caller: &Caller,
-        request: ListApprovalsRequest,
+        request: Request<ListApprovalsRequest>,
     ) -> Result<ListApprovalsResponse, Status> {
-        self.check_role(
-            caller,
-            Rpc::ListApprovals,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::ListApprovals, &request.tenant_id)?;
 
         let limit = page(request.page_size)?;
         let wanted = wanted(request.answered);
@@ -153,24 +149,20 @@ impl NodeContext {
         };
         let approvals = self.read_applied(read).await?;
 
-        let next_after = page_end(&approvals, limit).map_or(0, |last| last.intent_index);
+        let next_after = next_cursor(&approvals, limit, |last| last.intent_index);
         Ok(ListApprovalsResponse {
             approvals,
             next_after,
         })
     }
 
-    pub(super) async fn unresolved(
+    pub(super) async fn list_unresolved(
         &self,
-        caller: &Caller,
-        request: ListUnresolvedRequest,
+        request: Request<ListUnresolvedRequest>,
     ) -> Result<ListUnresolvedResponse, Status> {
-        let scope = if request.tenant_id == "*" {
-            TenantScope::Everything
-        } else {
-            TenantScope::Tenant(&request.tenant_id)
-        };
-        self.check_role(caller, Rpc::ListUnresolved, scope)?;
+        let (caller, request) = authenticate(request)?;
+        let scope = TenantScope::of(&request.tenant_id);
+        self.check_role(&caller, Rpc::ListUnresolved, scope)?;
 
         let limit = page(request.page_size)?;
         if request.tenant_id == "*" && request.after_index > 0 && request.after_tenant_id.is_empty()
@@ -188,16 +180,12 @@ impl NodeContext {
             .await
     }
 
-    pub(super) async fn servers(
+    pub(super) async fn list_servers(
         &self,
-        caller: &Caller,
-        request: ListServersRequest,
+        request: Request<ListServersRequest>,
     ) -> Result<ListServersResponse, Status> {
-        self.check_role(
-            caller,
-            Rpc::ListServers,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::ListServers, &request.tenant_id)?;
 
         let limit = page(request.page_size)?;
         let servers = self
@@ -206,23 +194,19 @@ impl NodeContext {
             })
             .await?;
 
-        let next_after = page_end(&servers, limit).map(|last| last.server_id.clone());
+        let next_after = next_cursor(&servers, limit, |last| last.server_id.clone());
         Ok(ListServersResponse {
-            next_after: next_after.unwrap_or_default(),
+            next_after,
             servers,
         })
     }
 
-    pub(super) async fn tools(
+    pub(super) async fn list_tools(
         &self,
-        caller: &Caller,
-        request: ListToolsRequest,
+        request: Request<ListToolsRequest>,
     ) -> Result<ListToolsResponse, Status> {
-        self.check_role(
-            caller,
-            Rpc::ListTools,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::ListTools, &request.tenant_id)?;
 
         let limit = page(request.page_size)?;
         if !matches!(request.after.len(), 0 | TOOL_CURSOR_BYTES) {
@@ -239,16 +223,12 @@ impl NodeContext {
         Ok(ListToolsResponse { tools, next_after })
     }
 
-    pub(super) async fn purposes(
+    pub(super) async fn list_purposes(
         &self,
-        caller: &Caller,
-        request: ListPurposesRequest,
+        request: Request<ListPurposesRequest>,
     ) -> Result<ListPurposesResponse, Status> {
-        self.check_role(
-            caller,
-            Rpc::ListPurposes,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::ListPurposes, &request.tenant_id)?;
 
         let limit = page(request.page_size)?;
         let purposes = self
@@ -262,23 +242,19 @@ impl NodeContext {
             })
             .await?;
 
-        let next_after = page_end(&purposes, limit).map(|last| last.purpose_id.clone());
+        let next_after = next_cursor(&purposes, limit, |last| last.purpose_id.clone());
         Ok(ListPurposesResponse {
-            next_after: next_after.unwrap_or_default(),
+            next_after,
             purposes,
         })
     }
 
-    pub(super) async fn incidents(
+    pub(super) async fn list_incidents(
         &self,
-        caller: &Caller,
-        request: ListIncidentsRequest,
+        request: Request<ListIncidentsRequest>,
     ) -> Result<ListIncidentsResponse, Status> {
-        self.check_role(
-            caller,
-            Rpc::ListIncidents,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::ListIncidents, &request.tenant_id)?;
 
         let limit = page(request.page_size)?;
         let tenant = request.tenant_id.clone();
@@ -288,9 +264,7 @@ impl NodeContext {
                 listing::incidents(applied, &tenant, &after, limit)
             })
             .await?;
-        let next_after = page_end(&found, limit)
-            .map(|last| last.incident_id.clone())
-            .unwrap_or_default();
+        let next_after = next_cursor(&found, limit, |last| last.incident_id.clone());
 
         // Incidents that only containments have named are not open.
         let is_wanted = |incident: &IncidentSummary| {
@@ -303,16 +277,12 @@ impl NodeContext {
         })
     }
 
-    pub(super) async fn holds(
+    pub(super) async fn list_holds(
         &self,
-        caller: &Caller,
-        request: ListHoldsRequest,
+        request: Request<ListHoldsRequest>,
     ) -> Result<ListHoldsResponse, Status> {
-        self.check_role(
-            caller,
-            Rpc::ListHolds,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::ListHolds, &request.tenant_id)?;
 
         let limit = page(request.page_size)?;
         let wanted = wanted(request.released);
@@ -321,7 +291,7 @@ impl NodeContext {
         };
         let holds = self.read_applied(read).await?;
 
-        let next_after = page_end(&holds, limit).map_or(0, |last| last.hold_id);
+        let next_after = next_cursor(&holds, limit, |last| last.hold_id);
         Ok(ListHoldsResponse { holds, next_after })
     }
 }
@@ -360,15 +330,6 @@ fn unresolved(
         next_after_tenant_id,
         is_whole: None,
     })
-}
-
-/// Returns the row after which the next page begins; `None` if this page is not full.
-fn page_end<T>(rows: &[T], limit: usize) -> Option<&T> {
-    if rows.len() == limit {
-        rows.last()
-    } else {
-        None
-    }
 }
 
 fn wanted(everything: bool) -> ListFilter {

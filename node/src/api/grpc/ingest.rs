@@ -22,10 +22,10 @@ use proofline_proto::{
     },
 };
 use prost::Message as _;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
 use super::{
-    NodeContext, caller,
+    NodeContext, authenticate, caller,
     service::grpc_service,
     status::{denied, fault_status, malformed},
     submit::{Route, SubmitResult},
@@ -56,7 +56,7 @@ impl NodeContext {
     async fn open_lane(
         &self,
         request: Request<OpenLaneRequest>,
-    ) -> Result<Response<OpenLaneResponse>, Status> {
+    ) -> Result<OpenLaneResponse, Status> {
         let caller = caller(&request)?;
         let open = request
             .into_inner()
@@ -71,27 +71,21 @@ impl NodeContext {
             .await
             .inspect_err(|status| self.metrics.refused(status));
         match opened?.outcome {
-            Some(propose_response::Outcome::Opened(opened)) => Ok(Response::new(opened)),
+            Some(propose_response::Outcome::Opened(opened)) => Ok(opened),
             _ => Err(other_outcome()),
         }
     }
 
-    async fn append(
-        &self,
-        request: Request<AppendRequest>,
-    ) -> Result<Response<AppendResponse>, Status> {
+    async fn append(&self, request: Request<AppendRequest>) -> Result<AppendResponse, Status> {
         let caller = caller(&request)?;
         let item = self
             .authorize_batch(&caller, request.into_inner())
             .inspect_err(|status| self.metrics.refused(status))?;
 
-        self.append_batch(item).await.map(Response::new)
+        self.append_batch(item).await
     }
 
-    async fn propose(
-        &self,
-        request: Request<ProposeRequest>,
-    ) -> Result<Response<ProposeResponse>, Status> {
+    async fn propose(&self, request: Request<ProposeRequest>) -> Result<ProposeResponse, Status> {
         let caller = caller(&request)?;
         let batch = request.into_inner().batch;
 
@@ -110,23 +104,13 @@ impl NodeContext {
         }
 
         let receipt = self.append_batch(item).await?;
-        proposal_response(receipt).map(Response::new)
-    }
-
-    async fn await_approvals(
-        &self,
-        request: Request<AwaitApprovalsRequest>,
-    ) -> Result<Response<AwaitApprovalsResponse>, Status> {
-        let caller = caller(&request)?;
-        self.approvals_of(&caller, request.into_inner())
-            .await
-            .map(Response::new)
+        proposal_response(receipt)
     }
 
     async fn append_stream(
         &self,
         request: Request<Streaming<AppendRequest>>,
-    ) -> Result<Response<ReceiptStream>, Status> {
+    ) -> Result<ReceiptStream, Status> {
         let caller = caller(&request)?;
         let api = self.clone();
 
@@ -156,15 +140,14 @@ impl NodeContext {
             metrics.appended(&result, latency.unwrap_or_default());
             receipt(result)
         });
-        Ok(Response::new(Box::pin(receipts)))
+        Ok(Box::pin(receipts))
     }
 
     async fn get_collector_head(
         &self,
         request: Request<GetCollectorHeadRequest>,
-    ) -> Result<Response<GetCollectorHeadResponse>, Status> {
-        let caller = caller(&request)?;
-        let request = request.into_inner();
+    ) -> Result<GetCollectorHeadResponse, Status> {
+        let (caller, request) = authenticate(request)?;
 
         self.check_begun()?;
         let state = self.state.view();
@@ -176,17 +159,17 @@ impl NodeContext {
         let payload_bytes_used = listing::payload_bytes_used(&*state, &request.collector_id, now)
             .map_err(|fault| fault_status(&fault))?;
 
-        Ok(Response::new(GetCollectorHeadResponse {
+        Ok(GetCollectorHeadResponse {
             registration,
             payload_bytes_used,
             ..head
-        }))
+        })
     }
 
     async fn get_session_binding(
         &self,
         request: Request<GetSessionBindingRequest>,
-    ) -> Result<Response<GetSessionBindingResponse>, Status> {
+    ) -> Result<GetSessionBindingResponse, Status> {
         let caller = caller(&request)?;
         let vantage = request.get_ref().vantage();
         let GetSessionBindingRequest {
@@ -208,15 +191,13 @@ impl NodeContext {
             listing::session_binding_for(state, &tenant_id, &session_id, vantage)
         })
         .await
-        .map(Response::new)
     }
 
     async fn find_events(
         &self,
         request: Request<FindEventsRequest>,
-    ) -> Result<Response<FindEventsResponse>, Status> {
-        let caller = caller(&request)?;
-        let request = request.into_inner();
+    ) -> Result<FindEventsResponse, Status> {
+        let (caller, request) = authenticate(request)?;
 
         self.active_collector(&caller, &request.collector_id)?;
         if request.events.len() > BATCH_EVENTS_MAX {
@@ -239,25 +220,10 @@ impl NodeContext {
 
         self.read_applied(move |state| listing::find_events(state, &request))
             .await
-            .map(Response::new)
     }
 
-    async fn check_token(
-        &self,
-        request: Request<CheckTokenRequest>,
-    ) -> Result<Response<CheckTokenResponse>, Status> {
-        let caller = caller(&request)?;
-        self.token_status(&caller, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn get_call(
-        &self,
-        request: Request<GetCallRequest>,
-    ) -> Result<Response<GetCallResponse>, Status> {
-        let caller = caller(&request)?;
-        let request = request.into_inner();
+    async fn get_call(&self, request: Request<GetCallRequest>) -> Result<GetCallResponse, Status> {
+        let (caller, request) = authenticate(request)?;
         let collector = self.active_collector(&caller, &request.collector_id)?;
         if !matches!(request.request_key.len(), 0 | 16) || request.session_id.len() > ID_BYTES_MAX {
             let message = format!(
@@ -270,13 +236,12 @@ impl NodeContext {
         self.read_barrier().await?;
         self.read_applied(move |state| listing::calls(&state.frozen(), &collector, &request))
             .await
-            .map(Response::new)
     }
 
     async fn list_erasures(
         &self,
         request: Request<ListErasuresRequest>,
-    ) -> Result<Response<ListErasuresResponse>, Status> {
+    ) -> Result<ListErasuresResponse, Status> {
         let caller = caller(&request)?;
         let ListErasuresRequest {
             collector_id,
@@ -290,7 +255,6 @@ impl NodeContext {
             proofline_ledger::payloads::erasures_of_tenant(state, &tenant, after)
         })
         .await
-        .map(Response::new)
     }
 }
 

@@ -21,11 +21,12 @@ use tokio::{
     sync::{mpsc, oneshot},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 
 use super::{
     OpenLog,
     access_log::check_purpose,
+    authenticate,
     open_log::{CheckpointView, fault, page},
     status::{ask_by_index, beyond, beyond_commitment, malformed, refused, retryable_status},
 };
@@ -49,11 +50,11 @@ pub(super) type LineagePageStream = Pin<Box<dyn Stream<Item = Result<LineagePage
 
 impl OpenLog {
     /// Runs a lineage query, after recording the access.
-    pub(super) async fn lineage(
+    pub(super) async fn trace_lineage(
         &self,
-        caller: &Caller,
-        request: TraceLineageRequest,
+        request: Request<TraceLineageRequest>,
     ) -> Result<LineagePageStream, Status> {
+        let (caller, request) = authenticate(request)?;
         let question = request.question.clone().ok_or_else(|| {
             malformed(
                 Reason::MalformedQuestion,
@@ -70,7 +71,7 @@ impl OpenLog {
         }
         check_purpose(&request.purpose)?;
 
-        self.check_scope(caller, &question)?;
+        self.check_scope(&caller, &question)?;
         recordable(&question)?;
         if let Some(api) = self.live() {
             let _waiting = api.lineage_wait_limiter.admit(&caller.to_string())?;
@@ -97,7 +98,7 @@ impl OpenLog {
         let question = to_record
             .await
             .map_err(|_| Status::internal("the query was interrupted"))??;
-        self.record(caller, kind, &request.purpose, question)
+        self.record(&caller, kind, &request.purpose, question)
             .await?;
 
         // If the responder was interrupted, the receiver is gone and the page stream ends.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use proofline_ledger::{EntryIndex, LogHash, Refusal, Table, TreeHash as _, TreeSize, listing};
 use proofline_proto::{
     Reason, logs,
@@ -12,7 +13,7 @@ use proofline_proto::{
     },
 };
 use prost::Message as _;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
 use super::{
     LogRouter, NodeContext,
@@ -49,7 +50,7 @@ impl LogRouter {
     async fn list_logs(
         &self,
         request: Request<ListLogsRequest>,
-    ) -> Result<Response<ListLogsResponse>, Status> {
+    ) -> Result<ListLogsResponse, Status> {
         caller(&request)?;
 
         let (mut response, here) = match self {
@@ -81,13 +82,13 @@ impl LogRouter {
         for (number, log) in (0..).zip(&mut response.logs) {
             log.here = here.contains(&number);
         }
-        Ok(Response::new(response))
+        Ok(response)
     }
 
     async fn prepare_successor(
         &self,
         request: Request<PrepareSuccessorRequest>,
-    ) -> Result<Response<PrepareSuccessorResponse>, Status> {
+    ) -> Result<PrepareSuccessorResponse, Status> {
         let api = self.node()?;
         api.check_role(
             &caller(&request)?,
@@ -96,13 +97,12 @@ impl LogRouter {
         )?;
         api.prepare_successor(request.into_inner().log_public_key)
             .await
-            .map(Response::new)
     }
 
     async fn admit_reader(
         &self,
         request: Request<AdmitReaderRequest>,
-    ) -> Result<Response<AdmitReaderResponse>, Status> {
+    ) -> Result<AdmitReaderResponse, Status> {
         let api = self.node()?;
         let server = caller(&request)?;
         api.check_role(&server, Rpc::AdmitReader, TenantScope::Everything)?;
@@ -146,13 +146,13 @@ impl LogRouter {
                 listing::grants_of(state, spiffe_id)
             })
             .await?;
-        Ok(Response::new(AdmitReaderResponse { grants }))
+        Ok(AdmitReaderResponse { grants })
     }
 
     async fn begin_backup(
         &self,
         request: Request<v1::BeginBackupRequest>,
-    ) -> Result<Response<v1::BeginBackupResponse>, Status> {
+    ) -> Result<v1::BeginBackupResponse, Status> {
         let api = self.node()?;
         let caller = caller(&request)?;
         api.check_role(&caller, Rpc::BeginBackup, TenantScope::Everything)?;
@@ -172,13 +172,13 @@ impl LogRouter {
             .peers
             .root_digests()
             .map_err(|error| Status::internal(error.to_string()))?;
-        Ok(Response::new(v1::BeginBackupResponse { peer_roots }))
+        Ok(v1::BeginBackupResponse { peer_roots })
     }
 
     async fn read_signatures(
         &self,
         request: Request<v1::ReadSignaturesRequest>,
-    ) -> Result<Response<v1::SignaturesPage>, Status> {
+    ) -> Result<v1::SignaturesPage, Status> {
         let (caller, purpose) = reader(&request)?;
         let from = EntryIndex(request.get_ref().from_index);
         let to = EntryIndex(request.get_ref().to_index);
@@ -204,13 +204,13 @@ impl LogRouter {
             }
             listing::signatures(&*view.state, from, to).map_err(fault)
         });
-        page.await.map(Response::new)
+        page.await
     }
 
     async fn prove_rows(
         &self,
         request: Request<ProveRowsRequest>,
-    ) -> Result<Response<ProveRowsResponse>, Status> {
+    ) -> Result<ProveRowsResponse, Status> {
         let (caller, purpose) = reader(&request)?;
         let request = request.into_inner();
         let log = self.open(Some(request.log), Some(&caller)).await?;
@@ -261,7 +261,7 @@ impl LogRouter {
                 "these rows do not fit into one response: use a smaller page size",
             ));
         }
-        Ok(Response::new(response))
+        Ok(response)
     }
 }
 
@@ -409,15 +409,12 @@ impl NodeContext {
             .iter()
             .chain(&found.witnesses)
             .filter(|party| !party.problem.is_empty());
-        let missing: Vec<_> = missing
+        let missing = missing
             .map(|party| format!("{}: {}", party.name, party.problem))
-            .collect();
+            .join("; ");
         Err(refused(
             Reason::SuccessorNotReady,
-            format!(
-                "the log continues, because its successor could not begin. {}",
-                missing.join("; ")
-            ),
+            format!("the log continues, because its successor could not begin. {missing}"),
         ))
     }
 

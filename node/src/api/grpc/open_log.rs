@@ -68,6 +68,16 @@ impl OpenLog {
         }
     }
 
+    /// Checks the caller's role for the tenant that a request names.
+    pub(crate) fn check_tenant(
+        &self,
+        caller: &Caller,
+        rpc: Rpc,
+        tenant: &str,
+    ) -> Result<(), Status> {
+        self.check_role(caller, rpc, TenantScope::Tenant(tenant))
+    }
+
     /// Returns the newest state that is here: a collector stays with its tenant in all logs.
     pub(super) fn registry(&self) -> Arc<StateDb> {
         match &self.router {
@@ -281,6 +291,12 @@ pub(super) fn page(page_size: u32) -> Result<usize, Status> {
         1..=1_000 => Ok(page_size as usize),
         _ => Err(Status::invalid_argument("page_size must be at most 1000")),
     }
+}
+
+/// Returns the cursor of the page after `rows`, or the default if this page is not full.
+pub(super) fn next_cursor<T, C: Default>(rows: &[T], limit: usize, cursor: impl Fn(&T) -> C) -> C {
+    let last = rows.last().filter(|_| rows.len() == limit);
+    last.map(cursor).unwrap_or_default()
 }
 
 impl LogRouter {

@@ -15,14 +15,14 @@ use proofline_proto::{
         PendingDelivery, RecordedDelivery, entry_core::Body,
     },
 };
-use tonic::Status;
+use tonic::{Request, Status};
 
 use super::{
-    NodeContext,
-    open_log::{names_rejected, page, tenant},
+    NodeContext, authenticate,
+    open_log::{names_rejected, next_cursor, page, tenant},
     status::unknown,
 };
-use crate::api::access::{Caller, Rpc, TenantScope};
+use crate::api::access::Rpc;
 
 /// Timeout for a member's report of outlet problems.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -32,16 +32,12 @@ const PENDING_MAX: usize = 100;
 const AFTER_MAX: usize = 50;
 
 impl NodeContext {
-    pub(super) async fn outlets_of(
+    pub(super) async fn list_outlets(
         &self,
-        caller: &Caller,
-        request: ListOutletsRequest,
+        request: Request<ListOutletsRequest>,
     ) -> Result<ListOutletsResponse, Status> {
-        self.check_role(
-            caller,
-            Rpc::ListOutlets,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::ListOutlets, &request.tenant_id)?;
         let limit = page(request.page_size)?;
 
         let known = self.read_applied(outlets::all).await?;
@@ -123,16 +119,12 @@ impl NodeContext {
         futures::future::join_all(calls).await.into_iter().collect()
     }
 
-    pub(super) async fn deliveries(
+    pub(super) async fn list_deliveries(
         &self,
-        caller: &Caller,
-        request: ListDeliveriesRequest,
+        request: Request<ListDeliveriesRequest>,
     ) -> Result<ListDeliveriesResponse, Status> {
-        self.check_role(
-            caller,
-            Rpc::ListDeliveries,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::ListDeliveries, &request.tenant_id)?;
 
         let limit = page(request.page_size)?;
         let origin = Arc::clone(&self.origin);
@@ -158,16 +150,12 @@ impl NodeContext {
         found.ok_or_else(|| unknown(Reason::UnknownSubject, missing))
     }
 
-    pub(super) async fn after(
+    pub(super) async fn after_containment(
         &self,
-        caller: &Caller,
-        request: AfterContainmentRequest,
+        request: Request<AfterContainmentRequest>,
     ) -> Result<AfterContainmentResponse, Status> {
-        self.check_role(
-            caller,
-            Rpc::AfterContainment,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::AfterContainment, &request.tenant_id)?;
         let limit = page(request.page_size)?.min(AFTER_MAX);
 
         let missing = format!(
@@ -232,27 +220,20 @@ fn deliveries_of_containment(
     let mut deliveries = Vec::new();
     let mut after = EntryIndex(request.after_index);
     // The index mixes events with deliveries, so scan several pages of it.
-    for _ in 0..10 {
+    'scan: for _ in 0..10 {
         let indexes = outlets::after_containment(store, request.containment_id, after, 1_000)?;
         let is_last = indexes.len() < 1_000;
         for index in indexes {
             if deliveries.len() >= limit {
-                return Ok(Some(ListDeliveriesResponse {
-                    deliveries,
-                    next_after: after.0,
-                    pending: Vec::new(),
-                }));
+                break 'scan;
             }
             deliveries.extend(delivery(store, index)?);
             after = index;
         }
 
         if is_last {
-            return Ok(Some(ListDeliveriesResponse {
-                deliveries,
-                next_after: 0,
-                pending: Vec::new(),
-            }));
+            after = EntryIndex(0);
+            break;
         }
     }
 
@@ -284,11 +265,7 @@ fn deliveries_of_outlet(
         EntryIndex(request.after_index),
         limit,
     )?;
-    let next_after = if indexes.len() == limit {
-        indexes.last().map_or(0, |last| last.0)
-    } else {
-        0
-    };
+    let next_after = next_cursor(&indexes, limit, |last| last.0);
     let deliveries = indexes
         .into_iter()
         .filter_map(|index| delivery(store, index).transpose())
@@ -368,11 +345,7 @@ fn after_containment(
         EntryIndex(request.after_index),
         limit,
     )?;
-    let next_after = if indexes.len() == limit {
-        indexes.last().map_or(0, |last| last.0)
-    } else {
-        0
-    };
+    let next_after = next_cursor(&indexes, limit, |last| last.0);
 
     let mut entries = Vec::new();
     for index in indexes {

@@ -17,17 +17,17 @@ use proofline_proto::{
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
 use super::{
-    NodeContext, caller,
+    NodeContext, authenticate,
     lineage::SLOW_READER_TIMEOUT,
     open_log::blocking,
     service::grpc_service,
     status::{busy, deadline_exceeded, refused, retryable_status, unknown, vault_status},
 };
 use crate::{
-    api::access::{Rpc, TenantScope},
+    api::access::Rpc,
     context::QueryPermit,
     payloads::{Vault, VaultError},
     storage::state::{StateDb, StateStore},
@@ -58,79 +58,16 @@ grpc_service! {
 }
 
 impl NodeContext {
-    async fn put_payload(
-        &self,
-        request: Request<v1::PutPayloadRequest>,
-    ) -> Result<Response<v1::PutPayloadResponse>, Status> {
-        self.upload_one(&caller(&request)?, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn put_payloads(
-        &self,
-        request: Request<v1::PutPayloadsRequest>,
-    ) -> Result<Response<v1::PutPayloadsResponse>, Status> {
-        self.upload_batch(&caller(&request)?, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn get_payload(
-        &self,
-        request: Request<v1::GetPayloadRequest>,
-    ) -> Result<Response<v1::GetPayloadResponse>, Status> {
-        self.read_one(&caller(&request)?, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn read_payloads(
-        &self,
-        request: Request<v1::ReadPayloadsRequest>,
-    ) -> Result<Response<ResponseStream<v1::ReadPayloadsResponse>>, Status> {
-        self.read_many(caller(&request)?, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn search_payloads(
-        &self,
-        request: Request<v1::SearchPayloadsRequest>,
-    ) -> Result<Response<ResponseStream<v1::SearchPayloadsResponse>>, Status> {
-        self.search(caller(&request)?, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
-    async fn get_erasure(
-        &self,
-        request: Request<v1::GetErasureRequest>,
-    ) -> Result<Response<v1::GetErasureResponse>, Status> {
-        self.erasure_of(&caller(&request)?, request.into_inner())
-            .await
-            .map(Response::new)
-    }
-
     async fn get_retention(
         &self,
         request: Request<GetRetentionRequest>,
-    ) -> Result<Response<RetentionReport>, Status> {
-        let caller = caller(&request)?;
-        let request = request.into_inner();
-        self.check_role(
-            &caller,
-            Rpc::GetRetention,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+    ) -> Result<RetentionReport, Status> {
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::GetRetention, &request.tenant_id)?;
 
-        self.retention_of(request.tenant_id)
-            .await
-            .map(Response::new)
+        self.retention_of(request.tenant_id).await
     }
-}
 
-impl NodeContext {
     pub(super) async fn tenants_without_retention(&self) -> Result<Vec<String>, Status> {
         self.read_vault(|vault, store| vault.tenants_without_retention(&*store.view(), TENANTS_MAX))
             .await

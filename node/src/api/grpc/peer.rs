@@ -24,7 +24,7 @@ use proofline_proto::{
     },
     v1::{PutPayloadsResponse, ReadPayloadsResponse, Readiness},
 };
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
 use super::{
     NodeContext,
@@ -201,16 +201,16 @@ impl PeerService {
     async fn append_entries(
         &self,
         request: Request<AppendEntriesRequest>,
-    ) -> Result<Response<AppendEntriesResponse>, Status> {
+    ) -> Result<AppendEntriesResponse, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
-        self.append(request.into_inner()).await.map(Response::new)
+        self.append(request.into_inner()).await
     }
 
     async fn append_stream(
         &self,
         request: Request<Streaming<AppendEntriesRequest>>,
-    ) -> Result<Response<ResponseStream<AppendEntriesResponse>>, Status> {
+    ) -> Result<ResponseStream<AppendEntriesResponse>, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
 
@@ -232,13 +232,10 @@ impl PeerService {
                         rpc.append(request?).await
                     }
                 });
-        Ok(Response::new(Box::pin(responses)))
+        Ok(Box::pin(responses))
     }
 
-    async fn request_vote(
-        &self,
-        request: Request<VoteRequest>,
-    ) -> Result<Response<VoteResponse>, Status> {
+    async fn request_vote(&self, request: Request<VoteRequest>) -> Result<VoteResponse, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
 
@@ -253,15 +250,13 @@ impl PeerService {
         }
 
         let response = transport::request_vote(&self.0.raft, request.into_inner()).await;
-        response
-            .map(Response::new)
-            .map_err(|error| peer_status(&error))
+        response.map_err(|error| peer_status(&error))
     }
 
     async fn take_over(
         &self,
         request: Request<TakeOverRequest>,
-    ) -> Result<Response<TakeOverResponse>, Status> {
+    ) -> Result<TakeOverResponse, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
         if self.0.clock.borrow().now() == ClockVerdict::Disagrees {
@@ -269,67 +264,55 @@ impl PeerService {
         }
 
         let response = transport::take_over(&self.0.raft, request.into_inner()).await;
-        response
-            .map(Response::new)
-            .map_err(|error| peer_status(&error))
+        response.map_err(|error| peer_status(&error))
     }
 
     async fn install_snapshot(
         &self,
         request: Request<Streaming<SnapshotChunk>>,
-    ) -> Result<Response<InstallSnapshotResponse>, Status> {
+    ) -> Result<InstallSnapshotResponse, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
         let response = transport::install_snapshot(&self.0.raft, request.into_inner()).await;
-        response
-            .map(Response::new)
-            .map_err(|error| peer_status(&error))
+        response.map_err(|error| peer_status(&error))
     }
 
     async fn get_arrivals(
         &self,
         request: Request<GetArrivalsRequest>,
-    ) -> Result<Response<GetArrivalsResponse>, Status> {
+    ) -> Result<GetArrivalsResponse, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
-        Ok(Response::new(
-            transport::arrivals(self.0.state.arrivals(), request.into_inner()).await,
-        ))
+        Ok(transport::arrivals(self.0.state.arrivals(), request.into_inner()).await)
     }
 
-    async fn propose(
-        &self,
-        request: Request<ProposeRequest>,
-    ) -> Result<Response<ProposeResponse>, Status> {
+    async fn propose(&self, request: Request<ProposeRequest>) -> Result<ProposeResponse, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
 
         let item = submission(request.into_inner())?;
-        self.0.submit_here(item).await.map(Response::new)
+        self.0.submit_here(item).await
     }
 
     async fn propose_stream(
         &self,
         request: Request<Streaming<ProposeRequest>>,
-    ) -> Result<Response<ProposeResponseStream>, Status> {
+    ) -> Result<ProposeResponseStream, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
         let batches = request.into_inner().map(|request| submission(request?));
-        Ok(Response::new(Box::pin(self.0.stream_here(batches))))
+        Ok(Box::pin(self.0.stream_here(batches)))
     }
 
     async fn get_read_index(
         &self,
         request: Request<GetReadIndexRequest>,
-    ) -> Result<Response<GetReadIndexResponse>, Status> {
+    ) -> Result<GetReadIndexResponse, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
 
         let size = self.0.read_index_as_leader().await;
         let size = size.map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok(Response::new(GetReadIndexResponse { tree_size: size.0 }))
+        Ok(GetReadIndexResponse { tree_size: size.0 })
     }
 
-    async fn cosign(
-        &self,
-        request: Request<CosignRequest>,
-    ) -> Result<Response<CosignResponse>, Status> {
+    async fn cosign(&self, request: Request<CosignRequest>) -> Result<CosignResponse, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
 
         let request = request.into_inner();
@@ -342,16 +325,16 @@ impl PeerService {
 
         let cosignature = self.0.cosigner.cosign(tree).await;
         let cosignature = cosignature.map_err(|error| cosign_status(&error))?;
-        Ok(Response::new(CosignResponse {
+        Ok(CosignResponse {
             unix_s: cosignature.unix_s,
             signature: cosignature.signature.to_vec(),
-        }))
+        })
     }
 
     async fn check_commitment(
         &self,
         request: Request<CheckCommitmentRequest>,
-    ) -> Result<Response<CheckCommitmentResponse>, Status> {
+    ) -> Result<CheckCommitmentResponse, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
         let commitment = request
             .into_inner()
@@ -362,15 +345,15 @@ impl PeerService {
         let opinion = opinion.ok_or_else(|| {
             Status::unavailable("this node has not computed so much, or has gone beyond it")
         })?;
-        Ok(Response::new(CheckCommitmentResponse {
+        Ok(CheckCommitmentResponse {
             opinion: opinion.into(),
-        }))
+        })
     }
 
     async fn get_status(
         &self,
         request: Request<GetStatusRequest>,
-    ) -> Result<Response<GetStatusResponse>, Status> {
+    ) -> Result<GetStatusResponse, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
 
         let status = self.0.own_status().await?;
@@ -385,27 +368,27 @@ impl PeerService {
         } else {
             Vec::new()
         };
-        Ok(Response::new(GetStatusResponse {
+        Ok(GetStatusResponse {
             clients,
             status: Some(status),
             clock_unix_ns: unix_ns(),
             outlets,
             directory: self.0.directories.own().to_owned(),
-        }))
+        })
     }
 
     async fn accept_clock(
         &self,
         request: Request<AcceptClockRequest>,
-    ) -> Result<Response<NodeClock>, Status> {
+    ) -> Result<NodeClock, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        Ok(Response::new(self.0.accept_own_clock(request.into_inner())))
+        Ok(self.0.accept_own_clock(request.into_inner()))
     }
 
     async fn exchange_checkpoint(
         &self,
         request: Request<PublishedCheckpoint>,
-    ) -> Result<Response<PublishedCheckpoint>, Status> {
+    ) -> Result<PublishedCheckpoint, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
         let shown_by = self.sender(&request);
         let shown = request.into_inner().checkpoint;
@@ -418,92 +401,68 @@ impl PeerService {
             drop(tokio::spawn(async move { gossip.compare(shown_by, shown).await }).await);
         }
 
-        Ok(Response::new(PublishedCheckpoint {
+        Ok(PublishedCheckpoint {
             checkpoint: own,
             node_id: self.0.peers.node_id(),
-        }))
+        })
     }
 
     async fn store_payload(
         &self,
         request: Request<HeldPayload>,
-    ) -> Result<Response<StorePayloadResponse>, Status> {
+    ) -> Result<StorePayloadResponse, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        self.0
-            .store_payload_here(request.into_inner())
-            .await
-            .map(Response::new)
+        self.0.store_payload_here(request.into_inner()).await
     }
 
-    async fn fetch_payload(
-        &self,
-        request: Request<PayloadPlace>,
-    ) -> Result<Response<HeldPayload>, Status> {
+    async fn fetch_payload(&self, request: Request<PayloadPlace>) -> Result<HeldPayload, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        self.0
-            .payload_here(request.into_inner())
-            .await
-            .map(Response::new)
+        self.0.payload_here(request.into_inner()).await
     }
 
     async fn store_payloads(
         &self,
         request: Request<StorePayloadsRequest>,
-    ) -> Result<Response<PutPayloadsResponse>, Status> {
+    ) -> Result<PutPayloadsResponse, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
         self.0
             .store_payloads_here(request.into_inner().payloads)
             .await
-            .map(Response::new)
     }
 
     async fn fetch_payloads(
         &self,
         request: Request<FetchPayloadsRequest>,
-    ) -> Result<Response<ReadPayloadsResponse>, Status> {
+    ) -> Result<ReadPayloadsResponse, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        self.0
-            .payload_batch_here(request.into_inner().places)
-            .await
-            .map(Response::new)
+        self.0.payload_batch_here(request.into_inner().places).await
     }
 
     async fn list_payloads(
         &self,
         request: Request<ListPayloadsRequest>,
-    ) -> Result<Response<ListPayloadsResponse>, Status> {
+    ) -> Result<ListPayloadsResponse, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        self.0
-            .payloads_here(request.into_inner())
-            .await
-            .map(Response::new)
+        self.0.payloads_here(request.into_inner()).await
     }
 
     async fn get_node_erasure(
         &self,
         request: Request<GetErasureRequest>,
-    ) -> Result<Response<NodeErasure>, Status> {
+    ) -> Result<NodeErasure, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        self.0
-            .own_erasure(request.get_ref())
-            .await
-            .map(Response::new)
+        self.0.own_erasure(request.get_ref()).await
     }
 
-    async fn prepare_log(
-        &self,
-        request: Request<PrepareLogRequest>,
-    ) -> Result<Response<Readiness>, Status> {
+    async fn prepare_log(&self, request: Request<PrepareLogRequest>) -> Result<Readiness, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
-        Ok(Response::new(
-            self.0.prepare_log(&request.get_ref().log_public_key).await,
-        ))
+        Ok(self.0.prepare_log(&request.get_ref().log_public_key).await)
     }
 
     async fn fetch_ended_log(
         &self,
         request: Request<FetchEndedLogRequest>,
-    ) -> Result<Response<ResponseStream<SnapshotChunk>>, Status> {
+    ) -> Result<ResponseStream<SnapshotChunk>, Status> {
         self.check_caller(&request, PeerCallKind::Service)?;
 
         let log = request.get_ref().log;
@@ -521,17 +480,17 @@ impl PeerService {
             .files(log)
             .list()
             .map_err(|error| Status::internal(error.to_string()))?;
-        Ok(Response::new(Box::pin(
+        Ok(Box::pin(
             transport::stream_files(files)
                 .map(Ok)
                 .take_until(stopped(&self.0.raft)),
-        )))
+        ))
     }
 
     async fn get_shared_keys(
         &self,
         request: Request<GetSharedKeysRequest>,
-    ) -> Result<Response<GetSharedKeysResponse>, Status> {
+    ) -> Result<GetSharedKeysResponse, Status> {
         // The caller is not a member yet. It is authenticated by a node certificate and a
         // registered node's signature.
         let caller = request.extensions().get::<tls::Caller>();
@@ -542,10 +501,7 @@ impl PeerService {
             ));
         }
 
-        self.0
-            .share_keys(request.into_inner())
-            .await
-            .map(Response::new)
+        self.0.share_keys(request.into_inner()).await
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, error::Error, time::Duration};
 
+use itertools::Itertools as _;
 use proofline_ledger::cosigners;
 use proofline_proto::v1;
 
@@ -21,14 +22,7 @@ impl NodeContext {
         loop {
             let problem = match self.add_running_members().await {
                 Ok(pending) if pending.is_empty() => return,
-                Ok(pending) => format!(
-                    "waiting for {}",
-                    pending
-                        .values()
-                        .map(Member::to_string)
-                        .collect::<Vec<_>>()
-                        .join(" and ")
-                ),
+                Ok(pending) => format!("waiting for {}", pending.values().join(" and ")),
                 Err(error) => error.to_string(),
             };
 

@@ -4,7 +4,8 @@
 //! its proofs that a type is `Send`. That doubled the time to type-check this crate. Here each
 //! future is boxed in a function without such bounds.
 
-/// Implements each listed RPC by the service's inherent `async fn` of the same name.
+/// Implements each listed RPC by the service's inherent `async fn` of the same name, which returns
+/// the message of the response.
 macro_rules! grpc_service {
     (
         impl $trait:ident for $service:ty {
@@ -27,7 +28,10 @@ macro_rules! grpc_service {
                     service: &$service,
                     request: tonic::Request<$request>,
                 ) -> $crate::api::grpc::service::ResponseFuture<'_, $response> {
-                    Box::pin(service.$rpc(request))
+                    Box::pin(futures::TryFutureExt::map_ok(
+                        service.$rpc(request),
+                        tonic::Response::new,
+                    ))
                 }
 
                 boxed(self, request)

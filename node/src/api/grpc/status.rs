@@ -230,11 +230,7 @@ impl From<SubmissionError> for Status {
                     .retry(Duration::from_secs(1))
                     .status(why.to_string())
             }
-            SubmissionError::FateUnknown => {
-                StatusBuilder::new(Code::DeadlineExceeded, Reason::FateUnknown)
-                    .retry(FAILOVER_DELAY)
-                    .status(why.to_string())
-            }
+            SubmissionError::FateUnknown => fate_unknown(why.to_string()),
             SubmissionError::ShuttingDown => shutting_down(why.to_string()),
         }
     }
@@ -251,6 +247,12 @@ pub(super) fn no_leader(message: &str) -> Status {
     StatusBuilder::new(Code::Unavailable, Reason::NoLeader)
         .retry(FAILOVER_DELAY)
         .status(message.to_owned())
+}
+
+fn fate_unknown(message: String) -> Status {
+    StatusBuilder::new(Code::DeadlineExceeded, Reason::FateUnknown)
+        .retry(FAILOVER_DELAY)
+        .status(message)
 }
 
 impl From<NotCurrent> for Status {
@@ -273,9 +275,7 @@ pub(super) fn leader_unreachable(leader: u64, status: &Status) -> Status {
          is safe to send it again",
         status.message()
     );
-    StatusBuilder::new(Code::DeadlineExceeded, Reason::FateUnknown)
-        .retry(FAILOVER_DELAY)
-        .status(message)
+    fate_unknown(message)
 }
 
 /// The leader acknowledged something that is not in this node's log.
@@ -320,9 +320,7 @@ pub(crate) fn request_timed_out(within: Duration) -> Status {
         "no answer within {} s: a write may have succeeded, and it is safe to send it again",
         within.as_secs()
     );
-    StatusBuilder::new(Code::DeadlineExceeded, Reason::FateUnknown)
-        .retry(FAILOVER_DELAY)
-        .status(message)
+    fate_unknown(message)
 }
 
 /// The requested entry is not covered by a published checkpoint yet.

@@ -13,11 +13,12 @@ use proofline_proto::{
 use prost::Message as _;
 use tokio::{runtime::Handle, sync::mpsc};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::{Request, Status};
 
 use super::{
     OpenLog,
     access_log::check_purpose,
+    authenticate,
     lineage::{
         ConsistentView, PAGES_AHEAD, RESPONSE_TIMEOUT, SLOW_READER_TIMEOUT, check_deadline,
         lineage_status,
@@ -25,7 +26,7 @@ use super::{
     open_log::fault,
     status::malformed,
 };
-use crate::api::access::{Caller, Rpc, TenantScope};
+use crate::api::access::{Caller, Rpc};
 
 const PAGE_ENTRIES: usize = 500;
 const REACH_SUBJECTS_MAX: usize = 64;
@@ -37,11 +38,11 @@ pub(super) type TenantRecordStream =
 type PageSender = mpsc::Sender<Result<TenantRecordPage, Status>>;
 
 impl OpenLog {
-    pub(super) async fn tenant_record(
+    pub(super) async fn read_tenant_record(
         &self,
-        caller: Caller,
-        request: ReadTenantRecordRequest,
+        request: Request<ReadTenantRecordRequest>,
     ) -> Result<TenantRecordStream, Status> {
+        let (caller, request) = authenticate(request)?;
         let query = request.query.clone().unwrap_or_default();
         if let Some(problem) = tenant_query_problem(&query) {
             return Err(malformed(Reason::MalformedQuestion, problem));
@@ -69,11 +70,7 @@ impl OpenLog {
         }
         check_purpose(&request.purpose)?;
 
-        self.check_role(
-            &caller,
-            Rpc::ReadTenantRecord,
-            TenantScope::Tenant(&query.tenant_id),
-        )?;
+        self.check_tenant(&caller, Rpc::ReadTenantRecord, &query.tenant_id)?;
         self.record_and_cover(&caller, &query, &request.purpose)
             .await?;
 
@@ -168,7 +165,7 @@ impl OpenLog {
         let view = self.view()?;
         let tenant = request.query.as_ref().map_or("", |query| &query.tenant_id);
         let check = || {
-            self.check_role(caller, Rpc::ReadTenantRecord, TenantScope::Tenant(tenant))
+            self.check_tenant(caller, Rpc::ReadTenantRecord, tenant)
                 .and_then(|()| check_deadline(deadline))
         };
 

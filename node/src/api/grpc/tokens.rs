@@ -5,21 +5,21 @@ use proofline_proto::{
     Reason,
     v1::{CheckTokenRequest, CheckTokenResponse, ListTokenKeysRequest, ListTokenKeysResponse},
 };
-use tonic::Status;
+use tonic::{Request, Status};
 
 use super::{
-    NodeContext,
+    NodeContext, authenticate,
     status::{denied, malformed},
 };
-use crate::api::access::{Caller, Rpc, TenantScope, check_collector};
+use crate::api::access::{Rpc, check_collector};
 
 impl NodeContext {
-    pub(super) async fn token_status(
+    pub(super) async fn check_token(
         &self,
-        caller: &Caller,
-        request: CheckTokenRequest,
+        request: Request<CheckTokenRequest>,
     ) -> Result<CheckTokenResponse, Status> {
-        let collector = self.active_collector(caller, &request.collector_id)?;
+        let (caller, request) = authenticate(request)?;
+        let collector = self.active_collector(&caller, &request.collector_id)?;
 
         // A follower may not have applied a containment that its responder was told is in force.
         self.read_barrier().await?;
@@ -43,22 +43,22 @@ impl NodeContext {
         })
     }
 
-    pub(super) async fn token_keys(
+    pub(super) async fn list_token_keys(
         &self,
-        caller: &Caller,
-        request: ListTokenKeysRequest,
+        request: Request<ListTokenKeysRequest>,
     ) -> Result<ListTokenKeysResponse, Status> {
+        let (caller, request) = authenticate(request)?;
         let ListTokenKeysRequest {
             tenant_id,
             collector_id,
         } = request;
 
         if collector_id.is_empty() {
-            self.check_role(caller, Rpc::ListTokenKeys, TenantScope::Tenant(&tenant_id))?;
+            self.check_tenant(&caller, Rpc::ListTokenKeys, &tenant_id)?;
         } else {
             // A revoked relay must learn that its keys have left the set which it serves.
             self.check_begun()?;
-            let collector = check_collector(&self.state.view(), caller, &collector_id)?;
+            let collector = check_collector(&self.state.view(), &caller, &collector_id)?;
             if collector.registration.unwrap_or_default().tenant_id != tenant_id {
                 let message = format!(
                     "collector {collector_id:?} is not registered for tenant {tenant_id:?}"

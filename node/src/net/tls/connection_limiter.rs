@@ -1,12 +1,13 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Instant,
 };
 
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// One identity may hold the capacity divided by this.
@@ -74,7 +75,7 @@ impl ConnectionLimiter {
 
     /// Acquires a slot for a newly accepted connection.
     pub(super) fn acquire(self: &Arc<Self>) -> ConnectionSlot {
-        let mut taken = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.table.lock();
         if taken.slots.len() >= self.capacity {
             taken.evict(|_| true);
         }
@@ -124,10 +125,7 @@ impl SlotTable {
 
 impl SlotState {
     fn auth(&self) -> AuthState {
-        self.auth
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.auth.lock().clone()
     }
 }
 
@@ -137,11 +135,7 @@ impl ConnectionSlot {
     pub(super) fn admit(&self, identity: Option<&str>) {
         let identity: Option<Arc<str>> = identity.map(Arc::from);
         let standing = AuthState::Admitted(identity.clone());
-        let mut taken = self
-            .limiter
-            .table
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.limiter.table.lock();
         if identity.is_some() {
             let held = taken
                 .slots
@@ -152,11 +146,7 @@ impl ConnectionSlot {
                 taken.evict(|candidate| *candidate == standing);
             }
         }
-        *self
-            .state
-            .auth
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = standing;
+        *self.state.auth.lock() = standing;
     }
 
     /// Records that data arrived.
@@ -174,12 +164,7 @@ impl ConnectionSlot {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.limiter
-            .table
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .slots
-            .remove(&self.state.number);
+        self.limiter.table.lock().slots.remove(&self.state.number);
     }
 }
 

@@ -1,5 +1,3 @@
-use std::fmt;
-
 use rustls_pki_types::CertificateDer;
 use thiserror::Error;
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer as _};
@@ -8,7 +6,8 @@ const SCHEME: &str = "spiffe://";
 const BYTES_MAX: usize = 2048;
 
 /// The name in a certificate: `spiffe://<trust domain>/<path>`. A node's path is `/node/<name>`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{text}")]
 pub struct SpiffeId {
     text: String,
     trust_domain_end: usize,
@@ -135,12 +134,6 @@ impl SpiffeId {
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
-    }
-}
-
-impl fmt::Display for SpiffeId {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.text.fmt(out)
     }
 }
 

@@ -1,19 +1,13 @@
 //! Positions in the Raft log and in the ledger.
 
-use std::fmt;
-
 use proofline_ledger::{Hash, TreeSize};
 
 /// The index of an entry in the Raft log. Never a ledger entry index: one Raft entry carries many
 /// entries, or none.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display,
+)]
 pub struct LogIndex(pub u64);
-
-impl fmt::Display for LogIndex {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(out)
-    }
-}
 
 /// The state after an applied group, as state commitments name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,10 +8,11 @@ use std::{
     collections::VecDeque,
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use proofline_ledger::limits::RECENT_EVENTS_MAX;
 use proofline_proto::{
     durable,
@@ -57,16 +58,12 @@ impl FactsRing {
 }
 
 impl RecentFacts {
-    fn ring(&self) -> MutexGuard<'_, FactsRing> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn extend(&self, more: Vec<IndexedEntry>) {
-        self.ring().extend(more);
+        self.0.lock().extend(more);
     }
 
     pub(crate) fn all(&self) -> Vec<IndexedEntry> {
-        self.ring().facts.iter().cloned().collect()
+        self.0.lock().facts.iter().cloned().collect()
     }
 
     /// Adds what the last process saved in a data directory.
@@ -86,7 +83,7 @@ impl RecentFacts {
                  ones"
             );
         };
-        let mut ring = self.ring();
+        let mut ring = self.0.lock();
         let applied = std::mem::take(&mut *ring).facts;
         ring.extend(saved.facts.into_iter().chain(applied));
     }
@@ -105,7 +102,7 @@ impl RecentFacts {
                 .run_until_cancelled(tokio::time::sleep(SAVE_INTERVAL))
                 .await
                 .is_none();
-            let newest = self.ring().facts.back().map(|facts| facts.index);
+            let newest = self.0.lock().facts.back().map(|facts| facts.index);
             let facts = self.clone();
             let directory = directory.clone();
             if newest != saved {

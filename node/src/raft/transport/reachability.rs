@@ -4,10 +4,10 @@
 use std::{
     error::Error,
     fmt,
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use tonic::Status;
 
 /// A slow disk's stall does not count as unreachable.
@@ -45,7 +45,7 @@ impl Reachability {
 
     /// Records a successful call.
     pub(super) fn succeeded(&self) {
-        if self.seen().succeeded() {
+        if self.seen.lock().succeeded() {
             tracing::info!(
                 node = self.node,
                 address = self.address,
@@ -56,20 +56,16 @@ impl Reachability {
 
     /// Records a failed call.
     pub(super) fn failed(&self, reason: &dyn fmt::Display) {
-        if self.seen().failed(Instant::now()) {
+        if self.seen.lock().failed(Instant::now()) {
             tracing::warn!(node = self.node, address = self.address, %reason, "a node cannot be reached");
         }
     }
 
     /// Records a failed snapshot transfer.
     pub(super) fn snapshot_failed(&self, reason: &dyn fmt::Display) {
-        if self.seen().snapshot_failed(Instant::now()) {
+        if self.seen.lock().snapshot_failed(Instant::now()) {
             tracing::warn!(node = self.node, address = self.address, %reason, "cannot send a snapshot to a node; logged once a minute");
         }
-    }
-
-    fn seen(&self) -> std::sync::MutexGuard<'_, ReachabilityState> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

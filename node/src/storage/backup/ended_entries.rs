@@ -1,7 +1,7 @@
 //! Reads single entries of the logs that a restore does not replay. An entry names a payload's subject,
 //! and so decides whether it was erased. Each is therefore proven under its log's root.
 
-use std::{io, sync::PoisonError};
+use std::io;
 
 use bytes::Bytes;
 use proofline_proto::{logs, v1};
@@ -46,10 +46,7 @@ impl<'a> EndedEntries<'a> {
             return Ok(Some(entry));
         }
 
-        let hashed = self.backup.hashed.lock();
-        let is_hashed = hashed
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains(&log);
+        let is_hashed = self.backup.hashed.lock().contains(&log);
         if !is_hashed {
             self.backup.hash_log(end, Vec::new())?;
         }

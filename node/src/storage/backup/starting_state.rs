@@ -1,6 +1,6 @@
 //! Fills a store with the rows from which the last log begins, in place of a replay of the others.
 
-use std::{io, ops::Range, sync::PoisonError};
+use std::{io, ops::Range};
 
 use proofline_backup::StatePart;
 use proofline_ledger::{
@@ -113,10 +113,7 @@ impl BackupReader {
         if tree.root().0[..] != end.root || rows.next().is_some() {
             return Err(self.diverged(&format!("log {log} does not end as its successor says")));
         }
-        self.hashed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(log);
+        self.hashed.lock().insert(log);
         Ok(())
     }
 

@@ -6,10 +6,11 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use proofline_proto::{logs, v1};
 
 use super::{
@@ -68,28 +69,28 @@ impl AttachedLogs {
 
     /// Returns the logs that can be read now.
     pub(crate) fn served(&self) -> BTreeSet<u32> {
-        let known = self.lock();
+        let known = self.known.lock();
         let logs = known.logs.keys().copied();
         logs.filter(|_| !known.is_hanging()).collect()
     }
 
     pub(crate) fn copy_of(&self, log: u32) -> Option<PathBuf> {
-        self.lock().logs.get(&log).map(|it| it.copy.clone())
+        self.known.lock().logs.get(&log).map(|it| it.copy.clone())
     }
 
     pub(crate) fn is_hanging(&self) -> bool {
-        self.lock().is_hanging()
+        self.known.lock().is_hanging()
     }
 
     /// Notes that a probe of the mount has begun or made progress, or that it has ended.
     pub(crate) fn set_probing(&self, is_running: bool) {
-        self.lock().probing_since = is_running.then(Instant::now);
+        self.known.lock().probing_since = is_running.then(Instant::now);
     }
 
     /// Opens a log; `None` if it is not attached, or cannot be read now.
     pub(super) fn get(&self, log: u32) -> Result<Option<Arc<EndedLog>>, StoreError> {
         let (copy, end, _opening) = {
-            let mut known = self.lock();
+            let mut known = self.known.lock();
             let open = known.logs.values().filter_map(|it| it.open.as_ref());
             let readers =
                 open.map(|(it, _)| Arc::strong_count(it) + Arc::strong_count(&it.state) - 2);
@@ -111,7 +112,13 @@ impl AttachedLogs {
         };
 
         let opened = Arc::new(EndedLog::open_with(&copy, &end, &self.caches.apart())?);
-        if let Some(attached) = self.lock().logs.get_mut(&log).filter(|it| it.copy == copy) {
+        if let Some(attached) = self
+            .known
+            .lock()
+            .logs
+            .get_mut(&log)
+            .filter(|it| it.copy == copy)
+        {
             attached
                 .open
                 .get_or_insert_with(|| (Arc::clone(&opened), Instant::now()));
@@ -131,7 +138,7 @@ impl AttachedLogs {
         let (mut intact, mut damaged) = (None, Vec::new());
 
         for copy in shared.copies(end)? {
-            let known_damage = self.lock().damaged.get(&copy).cloned();
+            let known_damage = self.known.lock().damaged.get(&copy).cloned();
             let is_checked = current.as_ref() == Some(&copy);
             let check = || {
                 check_files(&copy)?;
@@ -152,23 +159,22 @@ impl AttachedLogs {
             Some(copy) if Some(&copy) == current.as_ref() => None,
             Some(copy) => {
                 let (end, open) = (end.clone(), None);
-                self.lock()
-                    .logs
-                    .insert(log, AttachedLog { copy, end, open })
+                let attached = AttachedLog { copy, end, open };
+                self.known.lock().logs.insert(log, attached)
             }
-            None => self.lock().logs.remove(&log),
+            None => self.known.lock().logs.remove(&log),
         };
         Ok(damaged)
     }
 
     /// Detaches every log, so that each is checked and opened again once the mount is back.
     pub(crate) fn detach_all(&self) {
-        let _detached = std::mem::take(&mut self.lock().logs);
+        let _detached = std::mem::take(&mut self.known.lock().logs);
     }
 
     /// Stops serving a copy for as long as this process runs.
     pub(crate) fn note_damage(&self, copy: &Path, reason: String) {
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         known.damaged.insert(copy.to_owned(), reason);
         let _detached: Vec<_> = known.logs.extract_if(.., |_, it| it.copy == copy).collect();
         drop(known);
@@ -177,7 +183,7 @@ impl AttachedLogs {
     /// Closes the logs that nobody reads, and detaches those in which a reader has met damage.
     pub(crate) fn close_unused(&self) {
         let (mut closed, mut damaged) = (Vec::new(), Vec::new());
-        for attached in self.lock().logs.values_mut() {
+        for attached in self.known.lock().logs.values_mut() {
             let damage = attached
                 .open
                 .as_ref()
@@ -193,9 +199,5 @@ impl AttachedLogs {
         for (copy, reason) in damaged {
             self.note_damage(&copy, reason);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

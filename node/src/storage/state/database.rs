@@ -50,7 +50,8 @@ const MAX_KEY: [u8; 64] = [u8::MAX; 64];
 type RawRow = (Box<[u8]>, Box<[u8]>);
 
 /// What the databases of one process share.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Caches {{ .. }}")]
 pub(super) struct Caches {
     blocks: Cache,
     pub(super) counters: Arc<StateCounters>,
@@ -635,11 +636,5 @@ impl std::fmt::Debug for StateDb {
         out.debug_struct("StateDb")
             .field("directory", &self.directory)
             .finish_non_exhaustive()
-    }
-}
-
-impl std::fmt::Debug for Caches {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.debug_struct("Caches").finish_non_exhaustive()
     }
 }

@@ -1,11 +1,8 @@
 //! The final state of one log, in a read-only directory.
 
-use std::{
-    fs, io,
-    path::Path,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{fs, io, path::Path, sync::Arc};
 
+use parking_lot::Mutex;
 use proofline_ledger::{
     ChunkHasher, EntryIndex, Inheritance, LogTree, StartingState, StoreFault, TreeSize, close_log,
     listing,
@@ -136,7 +133,7 @@ fn cached<T>(
     slot: &Mutex<Option<Arc<T>>>,
     compute: impl FnOnce() -> Result<T, StoreFault>,
 ) -> Result<Arc<T>, StoreFault> {
-    let mut known = slot.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = slot.lock();
     match &*known {
         Some(known) => Ok(Arc::clone(known)),
         None => Ok(Arc::clone(known.insert(Arc::new(compute()?)))),
@@ -183,9 +180,5 @@ pub(super) fn remove(directory: &Path) -> io::Result<()> {
 }
 
 pub(super) fn failed(path: &Path) -> impl FnOnce(io::Error) -> StoreError {
-    move |source| StoreError::File {
-        action: "keeping an ended log in",
-        path: path.to_owned(),
-        source,
-    }
+    StoreError::file("keeping an ended log in", path)
 }

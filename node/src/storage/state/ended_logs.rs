@@ -12,9 +12,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use proofline_ledger::listing;
 use proofline_proto::durable;
 
@@ -79,7 +80,7 @@ impl EndedLogs {
         self.remember(log + 1)?;
         let (path, deleting) = (self.path(log), self.path(log).with_extension(DELETING));
 
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         durable::rename(&path, &deleting).map_err(failed(&path))?;
         open.remove(&log);
         drop(open);
@@ -214,7 +215,7 @@ impl EndedLogs {
         newest: &StateDb,
         log: u32,
     ) -> Result<Option<Arc<EndedLog>>, StoreError> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         let path = self.path(log);
         let closing = self.path(log).with_extension(CLOSING);
         if log >= newest.log() {

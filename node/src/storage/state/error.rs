@@ -1,4 +1,7 @@
-use std::{io, path::PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use thiserror::Error;
 
@@ -63,6 +66,15 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// Returns the conversion of an I/O error of an action on `path`.
+    pub(super) fn file(action: &'static str, path: &Path) -> impl Fn(io::Error) -> Self + Copy {
+        move |source| Self::File {
+            action,
+            path: path.to_owned(),
+            source,
+        }
+    }
+
     /// Classifies a database error as corruption or another failure.
     pub(super) fn database(action: &'static str, source: rocksdb::Error) -> Self {
         if is_damage(&source) {

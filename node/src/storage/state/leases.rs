@@ -2,10 +2,9 @@
 //! next.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
+
+use parking_lot::Mutex;
 
 /// The number of leased snapshots, by their last Raft index.
 type LeaseCounts = Arc<Mutex<BTreeMap<u64, usize>>>;
@@ -24,12 +23,7 @@ pub(super) struct SnapshotLease {
 
 impl SnapshotLeases {
     pub(super) fn lend(&self, end: u64) -> SnapshotLease {
-        *self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry(end)
-            .or_default() += 1;
+        *self.0.lock().entry(end).or_default() += 1;
         SnapshotLease {
             ends: Arc::clone(&self.0),
             end,
@@ -43,12 +37,7 @@ impl SnapshotLeases {
 
     /// Returns where the oldest one ends.
     pub(super) fn oldest(&self) -> Option<u64> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .keys()
-            .next()
-            .copied()
+        self.0.lock().keys().next().copied()
     }
 }
 
@@ -60,7 +49,7 @@ impl SnapshotLease {
 
 impl Drop for SnapshotLease {
     fn drop(&mut self) {
-        let mut ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ends = self.ends.lock();
         if let Some(count) = ends.get_mut(&self.end) {
             *count -= 1;
             if *count == 0 {

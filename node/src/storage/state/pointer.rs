@@ -63,18 +63,8 @@ impl StatePointer {
     /// by a pointer that is now lost, and must not be treated as garbage.
     fn first(root: &Path) -> Result<Self, StoreError> {
         let first = Self::FIRST.database_path(root);
-        for entry in fs::read_dir(root).map_err(|source| StoreError::File {
-            action: "reading",
-            path: root.to_owned(),
-            source,
-        })? {
-            let path = entry
-                .map_err(|source| StoreError::File {
-                    action: "reading",
-                    path: root.to_owned(),
-                    source,
-                })?
-                .path();
+        for entry in fs::read_dir(root).map_err(StoreError::file("reading", root))? {
+            let path = entry.map_err(StoreError::file("reading", root))?.path();
             if path.is_dir() && path != first {
                 return Err(StoreError::PointerDamaged {
                     path: file(root),
@@ -93,11 +83,7 @@ impl StatePointer {
         let written = serde_json::to_vec(self)
             .map_err(io::Error::from)
             .and_then(|bytes| durable::replace(&path, &bytes));
-        written.map_err(|source| StoreError::File {
-            action: "writing",
-            path,
-            source,
-        })
+        written.map_err(StoreError::file("writing", &path))
     }
 
     pub(super) fn database_path(&self, root: &Path) -> PathBuf {
@@ -128,11 +114,7 @@ pub(super) struct DirectoryCounter(AtomicU64);
 impl DirectoryCounter {
     /// Removes everything that `pointer` does not name, and continues after its numbers.
     pub(super) fn clean(root: &Path, pointer: &StatePointer) -> Result<Self, StoreError> {
-        let failed = |source| StoreError::File {
-            action: "cleaning",
-            path: root.to_owned(),
-            source,
-        };
+        let failed = StoreError::file("cleaning", root);
         for entry in fs::read_dir(root).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
             if pointer.names(root, &path) {

@@ -56,11 +56,7 @@ impl RestoreTarget {
         self.state.0.flush_durably()?;
         drop(self.state);
         let renamed = durable::rename(&self.scratch.path().join("db"), &self.target);
-        renamed.map_err(|source| StoreError::File {
-            action: "restoring",
-            path: self.target,
-            source,
-        })
+        renamed.map_err(StoreError::file("restoring", &self.target))
     }
 }
 

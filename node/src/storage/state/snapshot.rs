@@ -97,11 +97,7 @@ impl SnapshotFiles {
     /// # Errors
     /// [`StoreError::File`] when the directory cannot be read.
     pub fn list(&self) -> Result<Vec<SnapshotFile>, StoreError> {
-        let failed = |source| StoreError::File {
-            action: "listing",
-            path: self.directory.path().to_owned(),
-            source,
-        };
+        let failed = StoreError::file("listing", self.directory.path());
         let mut files = Vec::new();
         for entry in fs::read_dir(self.directory.path()).map_err(failed)? {
             let entry = entry.map_err(failed)?;
@@ -179,11 +175,7 @@ impl SnapshotFiles {
             } else {
                 fs::copy(&file.path, &target).map(drop)
             };
-            linked.map_err(|source| StoreError::File {
-                action: "linking",
-                path: target,
-                source,
-            })?;
+            linked.map_err(StoreError::file("linking", &target))?;
         }
         to.sync()
     }

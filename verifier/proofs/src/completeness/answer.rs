@@ -21,7 +21,7 @@ use super::window;
 use crate::coordinate::{EntryIndex, TreeSize};
 use crate::entry::LogEntry;
 use crate::hash::{LogHash, TreeHash};
-use crate::tree::{TreeError, parse_path};
+use crate::tree::{expect_root, parse_path};
 use crate::trust::VerifiedCheckpoint;
 
 /// Verifies an answer page by page. It keeps a few integers per entry and one cursor into the
@@ -51,6 +51,14 @@ pub struct VerifiedPage {
     pub nodes: Vec<LineageNode>,
     /// The edges through which they were reached.
     pub edges: Vec<LineageEdge>,
+}
+
+impl VerifiedPage {
+    /// Returns the entries of [`Self::found`].
+    #[doc(hidden)]
+    pub fn entries(&self) -> impl Iterator<Item = &LogEntry> {
+        self.found.iter().map(|found| &found.entry)
+    }
 }
 
 /// Whether an answer is complete or truncated.
@@ -609,13 +617,8 @@ pub(super) fn verify_included_entries(
     if !(leaves.is_empty() && path.is_empty()) {
         let computed = fold_set(checkpoint.size.within_log(), &leaves, &path)
             .map_err(AnswerFault::NotIncluded)?;
-        if computed != checkpoint.root {
-            let mismatch = TreeError::RootMismatch {
-                computed: computed.to_string(),
-                expected: checkpoint.root.to_string(),
-            };
-            return Err(AnswerFault::NotIncluded(SetProofError::Tree(mismatch)));
-        }
+        expect_root(computed, checkpoint.root)
+            .map_err(|mismatch| AnswerFault::NotIncluded(SetProofError::Tree(mismatch)))?;
     }
 
     // A window is proven by its edges only because commit times never decrease.

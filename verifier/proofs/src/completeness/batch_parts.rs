@@ -12,7 +12,7 @@ use crate::coordinate::{EntryIndex, LeafIndex, TreeSize};
 use crate::entry::LogEntry;
 use crate::hash::{ContentHash, TreeHash};
 use crate::signed::{SignedError, verify_statement};
-use crate::tree::{TreeError, parse_hash, parse_path};
+use crate::tree::{expect_root, parse_hash, parse_path};
 use crate::trust::VerifiedCheckpoint;
 
 /// Identifies a batch.
@@ -251,13 +251,7 @@ fn verify_events(
             &leaves,
             &parse_path(path)?,
         )?;
-        if computed == root {
-            return Ok(());
-        }
-        Err(SetProofError::Tree(TreeError::RootMismatch {
-            computed: computed.to_string(),
-            expected: root.to_string(),
-        }))
+        expect_root(computed, root).map_err(SetProofError::Tree)
     };
 
     included().map_err(|source| BatchPartError::NotIncluded {

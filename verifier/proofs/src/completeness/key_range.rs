@@ -15,7 +15,7 @@ use super::set_proof::{SetProofError, fold_set};
 use crate::check::{Outcome, Refusal};
 use crate::coordinate::{EntryIndex, LeafIndex, TreeSize};
 use crate::hash::{ContentHash, TreeHash};
-use crate::tree::{TreeError, parse_hash, parse_path};
+use crate::tree::{expect_root, parse_hash, parse_path};
 
 /// The ranges of a list do not cover exactly the query's window.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -167,15 +167,8 @@ impl<'a> ListRange<'a> {
         }
 
         let computed = fold_set(TreeSize(count), &leaves, &path).map_err(not_listed)?;
-        let expected = ContentHash::from_bytes(root);
-        if computed == expected {
-            return Ok(());
-        }
-        let mismatch = TreeError::RootMismatch {
-            computed: computed.to_string(),
-            expected: expected.to_string(),
-        };
-        Err(not_listed(mismatch.into()))
+        expect_root(computed, ContentHash::from_bytes(root))
+            .map_err(|mismatch| not_listed(mismatch.into()))
     }
 }
 

@@ -343,9 +343,8 @@ impl SpanVerifier {
                     .extract_if(.., |found| walk.has_entry(found.entry.index)),
             );
             verified
-                .found
-                .iter()
-                .for_each(|found| walk.record_entry(found.entry.index, &found.entry));
+                .entries()
+                .for_each(|entry| walk.record_entry(entry.index, entry));
 
             for (key, range) in page
                 .ranges

@@ -13,7 +13,7 @@ use crate::evidence::{Checked, begin, part, registrations, trust};
 use crate::hash::{ContentHash, TreeHash as _};
 use crate::policy::Policy;
 use crate::tlog_proof::TlogProof;
-use crate::tree::{TreeError, parse_hash, parse_path};
+use crate::tree::{TreeError, expect_root, parse_hash, parse_path};
 use crate::trust::VerifiedCheckpoint;
 
 pub(super) const HEADER: &str = "proofline/inherited-rows/v1\n";
@@ -93,15 +93,7 @@ pub fn verify_inherited_row(row: &v1::InheritedRow, rows_root: &[u8]) -> Result<
         left >>= 1;
     }
 
-    let expected: ContentHash = parse_hash(rows_root)?;
-    if computed == expected {
-        Ok(())
-    } else {
-        Err(TreeError::RootMismatch {
-            computed: computed.to_string(),
-            expected: expected.to_string(),
-        })
-    }
+    expect_root(computed, parse_hash(rows_root)?)
 }
 
 /// Rows that a log inherited.

@@ -13,7 +13,7 @@ use crate::evidence::verify_proven;
 use crate::hash::{LogHash, TreeHash};
 use crate::policy::{EndedLog, Policy};
 use crate::registry::{CommandError, Registry};
-use crate::tree::{TreeError, parse_path};
+use crate::tree::{TreeError, expect_root, parse_path};
 use crate::trust::VerifiedCheckpoint;
 
 /// An error verifying the registrations of a file.
@@ -121,13 +121,8 @@ pub(super) fn verify_set(
         .map_err(Into::into)
         .and_then(|path| fold_set(checkpoint.size.within_log(), &leaves, &path));
     let computed = computed.map_err(RegistrationError::SetNotIncluded)?;
-    if computed != checkpoint.root {
-        let mismatch = TreeError::RootMismatch {
-            computed: computed.to_string(),
-            expected: checkpoint.root.to_string(),
-        };
-        return Err(RegistrationError::SetNotIncluded(mismatch.into()));
-    }
+    expect_root(computed, checkpoint.root)
+        .map_err(|mismatch| RegistrationError::SetNotIncluded(mismatch.into()))?;
 
     let parse = |indexed: &v1::IndexedEntry| {
         let index = EntryIndex(indexed.index);

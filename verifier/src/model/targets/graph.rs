@@ -67,10 +67,7 @@ impl IdentityGraph {
                 self.add_call(entry, intent)
             }
             Some(Body::CredentialIssued(issued)) if is_of_issuer => {
-                let shown = event
-                    .attribution
-                    .as_ref()
-                    .and_then(|it| it.credential.as_ref());
+                let shown = event.credential();
                 if let Some((child, parent)) = issued.credential.as_ref().zip(shown) {
                     let parents = self.parents.entry(child.credential_id.clone()).or_default();
                     parents.insert(parent.credential_id.clone());

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand, ValueEnum};
+use itertools::Itertools as _;
 use proofline_proto::v1::{self, command::Action};
 use proofline_views::{self as views, Connection, enrolment};
 
@@ -253,10 +254,7 @@ pub(crate) async fn list(connection: &Connection) -> Result<CommandOutput> {
         .iter()
         .filter(|summary| summary.revoked_at_index == 0)
         .filter_map(|summary| summary.operator.as_ref());
-    let note = active
-        .filter_map(clear_subject_warning)
-        .collect::<Vec<_>>()
-        .join("\n");
+    let note = active.filter_map(clear_subject_warning).join("\n");
 
     let text = table(
         HEADINGS,

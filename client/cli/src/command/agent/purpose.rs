@@ -223,41 +223,29 @@ async fn purposes(tenant: &str, connection: &Connection) -> Result<CommandOutput
 }
 
 async fn declare(arguments: PurposeArguments, connection: &Connection) -> Result<CommandOutput> {
-    let PurposeArguments {
-        id,
-        tenant,
-        tools,
-        resources,
-        classification_max,
-        regions,
-        amount_max,
-        valid_days,
-        description,
-        signing,
-    } = arguments;
-
-    let expires_unix_ns = match valid_days {
+    let expires_unix_ns = match arguments.valid_days {
         Some(days) => clock::unix_ns_after(DAY * days),
         None => 0,
     };
-    let classification =
-        classification_max.map_or(v1::Classification::Unspecified, |name| match name {
-            ClassificationName::Public => v1::Classification::Public,
-            ClassificationName::Internal => v1::Classification::Internal,
-            ClassificationName::Confidential => v1::Classification::Confidential,
-            ClassificationName::Restricted => v1::Classification::Restricted,
-        });
+    let classification = match arguments.classification_max {
+        None => v1::Classification::Unspecified,
+        Some(ClassificationName::Public) => v1::Classification::Public,
+        Some(ClassificationName::Internal) => v1::Classification::Internal,
+        Some(ClassificationName::Confidential) => v1::Classification::Confidential,
+        Some(ClassificationName::Restricted) => v1::Classification::Restricted,
+    };
 
     let declared = v1::DeclarePurpose {
-        tenant_id: tenant,
-        purpose_id: id,
-        allowed_tools: tools,
-        allowed_resources: resources,
+        tenant_id: arguments.tenant,
+        purpose_id: arguments.id,
+        allowed_tools: arguments.tools,
+        allowed_resources: arguments.resources,
         classification_max: classification.into(),
-        regions,
+        regions: arguments.regions,
         expires_unix_ns,
-        description,
-        amount_max_minor: amount_max.unwrap_or(0),
+        description: arguments.description,
+        amount_max_minor: arguments.amount_max.unwrap_or(0),
     };
-    submit(Action::DeclarePurpose(declared), &signing, connection).await
+    let action = Action::DeclarePurpose(declared);
+    submit(action, &arguments.signing, connection).await
 }

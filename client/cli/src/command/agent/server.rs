@@ -58,24 +58,16 @@ pub(super) async fn run(command: ServerCommand, connection: &Connection) -> Resu
 }
 
 async fn register(arguments: ServerArguments, connection: &Connection) -> Result<CommandOutput> {
-    let ServerArguments {
-        id,
-        tenant,
-        name,
-        business_owner,
-        technical_owner,
-        approved,
-        signing,
-    } = arguments;
     let server = v1::RegisterServer {
-        tenant_id: tenant,
-        server_id: id,
-        name,
-        business_owner,
-        technical_owner,
-        approved,
+        tenant_id: arguments.tenant,
+        server_id: arguments.id,
+        name: arguments.name,
+        business_owner: arguments.business_owner,
+        technical_owner: arguments.technical_owner,
+        approved: arguments.approved,
     };
-    submit(Action::RegisterServer(server), &signing, connection).await
+    let action = Action::RegisterServer(server);
+    submit(action, &arguments.signing, connection).await
 }
 
 async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {

@@ -14,8 +14,7 @@ use clap::{ArgGroup, Args};
 use indicatif::{HumanBytes, ProgressBar};
 use proofline_backup::{Address, Manifest, continuation_warning, has_conditional_writes};
 use proofline_client::{
-    Backup, BackupReport, BackupUpdateError, CallError, Link, PayloadBackupCheck,
-    PayloadBackupReport,
+    Backup, BackupReport, BackupUpdateError, CallError, PayloadBackupCheck, PayloadBackupReport,
 };
 use proofline_proto::{shell, v1};
 use proofline_verifier::EntryError;
@@ -178,13 +177,10 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
     }
     ensure_payloads_are_kept_up(arguments, &backup)?;
 
-    let request = &v1::BeginBackupRequest {
+    let request = v1::BeginBackupRequest {
         purpose: proofline_views::names::free_text("*", &arguments.purpose, connection)?,
     };
-    let begun = connection
-        .client
-        .call(|link: Link| async move { link.logs_api().begin_backup(request.clone()).await })
-        .await?;
+    let begun = connection.client.send(&request).await?;
     connection.client.all_published().await?;
     let CheckedCheckpoint {
         note, checkpoint, ..
@@ -444,14 +440,10 @@ async fn update_payloads(
 
 /// Tells the nodes the time and size of this backup. Earlier releases do not keep them.
 async fn report_finished(connection: &Connection, record: v1::BackupRecord) {
-    let call = |link: Link| async move {
-        link.cluster_api()
-            .finish_backup(v1::FinishBackupRequest {
-                record: Some(record),
-            })
-            .await
+    let request = v1::FinishBackupRequest {
+        record: Some(record),
     };
-    match connection.with_short_timeout().client.call(call).await {
+    match connection.with_short_timeout().client.send(&request).await {
         Err(CallError::Refused(refusal)) if refusal.code == tonic::Code::Unimplemented => (),
         Err(error) => {
             errln!("warning: `proofline cluster status` will not show this backup: {error}")

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Subcommand;
+use itertools::Itertools as _;
 use proofline_views::{
     self as views, Connection, Proto, cluster::logs::LogSummary, describe::time,
 };
@@ -115,12 +116,7 @@ pub(super) fn log_key(text: &str) -> Result<[u8; 32], &'static str> {
 
 async fn list(connection: &Connection) -> Result<CommandOutput> {
     let list = views::cluster::logs::list(connection).await?.value;
-    let logs = list
-        .logs
-        .iter()
-        .map(log_facts)
-        .collect::<Vec<_>>()
-        .join("\n");
+    let logs = list.logs.iter().map(log_facts).join("\n");
     Ok(CommandOutput::new(
         format!(
             "{logs}{}\n{}",

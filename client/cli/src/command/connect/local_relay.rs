@@ -8,7 +8,6 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
-use proofline_client::Link;
 use proofline_connect::{NewCaller, RelayConfig, command::connect::LocalRelay};
 use proofline_proto::{shell, v1};
 use proofline_views::Connection;
@@ -143,12 +142,8 @@ impl DevelopmentCluster {
             ..global.clone()
         };
         let connection = crate::connection::open(&admin)?;
-        let call = |link: Link| async move {
-            link.control_api()
-                .get_rules(v1::GetRulesRequest::default())
-                .await
-        };
-        let has_rules = !connection.client.call(call).await?.rules.is_empty();
+        let request = v1::GetRulesRequest::default();
+        let has_rules = !connection.client.send(&request).await?.rules.is_empty();
         Ok((!has_rules).then(|| Self {
             root: root.to_owned(),
             connection,

@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use proofline_client::{
-    AppendError, AppendReport, Collector, EVENT_BYTES_MAX, Link, SourceEvent, SourceKey,
+    AppendError, AppendReport, Collector, EVENT_BYTES_MAX, SourceEvent, SourceKey,
 };
 use proofline_forms as form;
 use proofline_ledger::misformed;
@@ -173,16 +173,12 @@ impl CollectorScope {
             collector_id: collector.to_owned(),
             lane: 0,
         };
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.ingest_api().get_collector_head(request).await }
-        };
         // If this call fails, the append fails with the same error.
         Self(
             connection
                 .with_short_timeout()
                 .client
-                .call(call)
+                .send(&request)
                 .await
                 .ok()
                 .and_then(|head| head.registration),
@@ -256,10 +252,7 @@ fn read(json: &Value, arguments: &AppendArguments, scope: &CollectorScope) -> Re
 /// Names an event in the journal as the ledger does: by its session and id.
 fn with_source(event: &v1::Event, collector: &Collector) -> SourceEvent {
     let tenant = event.tenant_id.as_bytes();
-    let session = event
-        .session
-        .as_ref()
-        .map_or("", |session| &session.session_id);
+    let session = event.session_id();
 
     // Journals of release 0.3.0 and before have keys without the session.
     let without_session = SourceKey::of("event", &[tenant, &event.event_id]);

@@ -16,7 +16,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use indicatif::ProgressBar;
-use proofline_client::{AppendError, Collector, DeduplicationScope, Link, Privacy, SourceEvent};
+use proofline_client::{AppendError, Collector, DeduplicationScope, Privacy, SourceEvent};
 use proofline_proto::{feature::Feature, v1};
 use proofline_views::Connection;
 
@@ -210,16 +210,11 @@ impl Import {
         map: &ToolMapArguments,
         connection: &Connection,
     ) -> Result<Option<v1::RegisterCollector>> {
-        let request = &v1::GetCollectorHeadRequest {
+        let request = v1::GetCollectorHeadRequest {
             collector_id: self.collector_id.clone(),
             lane: arguments.lane.lane,
         };
-        let head = connection
-            .client
-            .call(|link: Link| async move {
-                link.ingest_api().get_collector_head(request.clone()).await
-            })
-            .await?;
+        let head = connection.client.send(&request).await?;
 
         self.maps = map
             .load_from_log(connection, &connection.client, &self.collector_id)
@@ -319,10 +314,7 @@ impl Import {
     fn warn_of_learning(&mut self, event: &v1::Event) {
         let version = self.maps.apply_version;
         let teaches = event.vantage() == v1::Vantage::TargetObserved
-            && event
-                .attribution
-                .as_ref()
-                .is_some_and(|it| it.agent.is_some())
+            && event.agent().is_some()
             && !(event.history && Feature::HistoryImports.is_in(version))
             && !Feature::TargetReports.is_in(version);
 

@@ -1,7 +1,6 @@
 //! `proofline event outcome`
 
 use std::{
-    fmt,
     str::FromStr,
     time::{Duration, Instant},
 };
@@ -38,7 +37,7 @@ pub(crate) struct OutcomeArguments {
 }
 
 /// An action, as `proofline event propose` names it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
 pub(crate) enum ActionName {
     Allowed(PermitName),
     Stopped(StoppedName),
@@ -49,15 +48,6 @@ impl ActionName {
         match self {
             Self::Allowed(permit) => permit.lane,
             Self::Stopped(stopped) => stopped.lane,
-        }
-    }
-}
-
-impl fmt::Display for ActionName {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Allowed(permit) => permit.fmt(out),
-            Self::Stopped(stopped) => stopped.fmt(out),
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{
     ffi::OsString,
-    fmt,
     os::unix::process::ExitStatusExt as _,
     process::ExitStatus,
     str::FromStr,
@@ -91,16 +90,11 @@ pub(crate) struct ProposeArguments {
 }
 
 /// Names an action that was allowed: its lane, and the id of its intent.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{lane}-{}", hex::encode(event_id))]
 pub(crate) struct PermitName {
     pub(crate) lane: u32,
     pub(crate) event_id: Vec<u8>,
-}
-
-impl fmt::Display for PermitName {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}-{}", self.lane, hex::encode(&self.event_id))
-    }
 }
 
 impl FromStr for PermitName {
@@ -119,7 +113,8 @@ impl FromStr for PermitName {
 
 /// Names an action that was denied or held. No journal keeps its intent, so the name has all that
 /// its outcome needs of it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
+#[display("{}{lane}-{}", Self::PREFIX, hex::encode(intent.encode_to_vec()))]
 pub(crate) struct StoppedName {
     pub(crate) lane: u32,
     pub(crate) intent: Box<v1::Event>,
@@ -139,18 +134,6 @@ impl StoppedName {
             lane: decision.lane,
             intent: Box::new(intent),
         }
-    }
-}
-
-impl fmt::Display for StoppedName {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            out,
-            "{}{}-{}",
-            Self::PREFIX,
-            self.lane,
-            hex::encode(self.intent.encode_to_vec())
-        )
     }
 }
 

@@ -6,6 +6,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
+use itertools::Itertools as _;
 use proofline_proto::v1;
 use proofline_verifier::{escape, escape_json};
 use proofline_views::{
@@ -92,12 +93,12 @@ impl ReceiptSpool {
 
     pub(super) fn print_table(&self, summary: &str) -> io::Result<()> {
         let line = |cells: [String; 4]| {
-            let padded: Vec<_> = cells
+            let padded = cells
                 .iter()
                 .zip(self.widths)
                 .map(|(cell, width)| format!("{cell:<width$}"))
-                .collect();
-            format!("{}\n", padded.join("  ").trim_end())
+                .join("  ");
+            format!("{}\n", padded.trim_end())
         };
 
         let mut text = String::new();
@@ -172,15 +173,10 @@ fn row(index: u64, receipt: &v1::EventReceipt) -> [String; 4] {
             format!("rejected: {}", reason.label().to_ascii_lowercase()),
         ),
     };
-    let findings: Vec<_> = receipt
+    let findings = receipt
         .findings
         .iter()
         .map(|finding| finding.rule_id.as_str())
-        .collect();
-    [
-        index.to_string(),
-        position,
-        verdict,
-        escape(&findings.join(" ")),
-    ]
+        .join(" ");
+    [index.to_string(), position, verdict, escape(&findings)]
 }

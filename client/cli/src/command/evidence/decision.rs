@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use clap::Subcommand;
-use proofline_client::{IfExists, Link, write_file};
+use proofline_client::{IfExists, write_file};
 use proofline_ledger::RuleSet;
 use proofline_proto::{text_file::read_lines, v1};
 use proofline_verifier::{EntryIndex, Integrity, Policy, TlogProof, verify_tlog_proof};
@@ -74,13 +74,7 @@ pub(super) async fn run(
 async fn export(index: u64, out: &Path, connection: &Connection) -> Result<CommandOutput> {
     let proof = connection.client.tlog_proof(EntryIndex(index)).await?;
     let log = connection.client.of_entry(proof.index).await?;
-    let facts = log
-        .call(|link: Link| async move {
-            link.audit_api()
-                .get_facts(v1::GetFactsRequest { index })
-                .await
-        })
-        .await?;
+    let facts = log.send(&v1::GetFactsRequest { index }).await?;
 
     let decision_file = DecisionFile {
         schema: SCHEMA.to_owned(),

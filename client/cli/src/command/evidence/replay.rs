@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
 use indicatif::ProgressBar;
-use proofline_client::{EntryReader, Link, ReadMode, TileArchive};
+use proofline_client::{EntryReader, ReadMode, TileArchive};
 use proofline_ledger::{Divergence, Replay};
 use proofline_proto::{logs, v1};
 use proofline_verifier::{
@@ -262,10 +262,8 @@ async fn compare_root(
             first_size: logs::start(checkpoint.size.0) + read.size.0,
             second_size: checkpoint.size.0,
         };
-        let call =
-            |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
         let log = connection.client.of_log(logs::log_of(checkpoint.size.0));
-        let proof = log.call(call).await?;
+        let proof = log.send(&request).await?;
         parse_path::<LogHash>(&proof.path)?
     };
 

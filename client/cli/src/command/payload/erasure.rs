@@ -274,7 +274,7 @@ async fn erase_subject(
 }
 
 fn is_unknown_subject(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(CommandError::Call(call)) if call.refusal().is_some_and(|refusal| refusal.reason == Reason::UnknownSubject))
+    matches!(error.downcast_ref(), Some(CommandError::Call(call)) if call.has_reason(Reason::UnknownSubject))
 }
 
 /// Returns the spelling of a person whose erasure is furthest behind, among those that entries have

@@ -2,7 +2,6 @@
 
 use anyhow::Result;
 use clap::Args;
-use proofline_proto::v1;
 use proofline_views::{
     self as views, Connection,
     clock::{SECOND_NS, now_ns},
@@ -35,22 +34,14 @@ pub(super) async fn run(
         .await?
         .value;
     let rows = list.intents.iter().map(|intent| {
-        let v1::UnresolvedIntent {
-            index,
-            committed_unix_ns,
-            tenant_id,
-            session_id,
-            agent_id,
-            tool,
-            ..
-        } = intent.0.clone();
+        let intent = intent.0.clone();
         [
-            index.to_string(),
-            describe::time(committed_unix_ns),
-            tenant_id,
-            session_id,
-            agent_id,
-            tool,
+            intent.index.to_string(),
+            describe::time(intent.committed_unix_ns),
+            intent.tenant_id,
+            intent.session_id,
+            intent.agent_id,
+            intent.tool,
         ]
     });
     Ok(CommandOutput::new(

@@ -9,7 +9,7 @@ use super::{
     directory::{Directory, archive_path, decode_exactly},
     pages::PageWalk,
 };
-use crate::{Client, Link};
+use crate::Client;
 
 /// The two files that record the size of a log, as read from disk.
 pub(super) struct StoredHead {
@@ -97,10 +97,7 @@ pub(super) async fn fetch(
         with_former: true,
         ..Default::default()
     };
-    let mut former = client
-        .call(|link: Link| async move { link.audit_api().get_checkpoint(request).await })
-        .await?
-        .former;
+    let mut former = client.send(&request).await?.former;
     former.retain(|kept| kept.command_index < to.size.0 || to.end.is_some());
     Ok(v1::BackupHead {
         checkpoint: note.to_vec(),

@@ -28,7 +28,7 @@ use super::{
 use crate::{
     audit::checkpoint_store::consistency_proof,
     connection::{
-        client::{Client, Link},
+        client::Client,
         retry::{CallError, RetryPolicy},
     },
 };
@@ -181,12 +181,7 @@ impl Client {
         &self,
         log: u32,
     ) -> Result<v1::GetRegistrationsResponse, CallError> {
-        self.call(|link: Link| async move {
-            link.cluster_api()
-                .prove_signers(v1::ProveSignersRequest { log })
-                .await
-        })
-        .await
+        self.send(&v1::ProveSignersRequest { log }).await
     }
 
     /// Returns `None` if the present policy names a key that no node had.

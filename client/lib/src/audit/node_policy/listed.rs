@@ -18,7 +18,7 @@ use super::{
     over_time::{PolicyInputs, parse, proven_head},
 };
 use crate::connection::{
-    client::{Client, Link, with_timeout},
+    client::{Client, with_timeout},
     retry::RetryPolicy,
 };
 
@@ -121,7 +121,7 @@ impl Client {
         newest: &Checkpoint,
     ) -> Result<ChangeList, Unavailable> {
         let query = Some(ChangeList::query(logs::log_of(newest.size.0)));
-        let request = &v1::ReadTenantRecordRequest {
+        let request = v1::ReadTenantRecordRequest {
             query,
             purpose: "derive a trust policy".to_owned(),
             ..Default::default()
@@ -131,12 +131,7 @@ impl Client {
             within: self.retry().attempt,
             ..self.retry()
         });
-        let mut stream =
-            brief
-                .call(|link: Link| async move {
-                    link.audit_api().read_tenant_record(request.clone()).await
-                })
-                .await?;
+        let mut stream = brief.send(&request).await?;
         let mut pages = Vec::new();
         while let Some(page) = with_timeout(PAGE_TIMEOUT, stream.message()).await? {
             pages.extend(page.proof);

@@ -20,7 +20,7 @@ use super::{PolicyDerivationError, RegistryReplay};
 use crate::{
     admin::genesis::GenesisPolicyError,
     audit::checkpoint_store::{HeldError, consistency_proof},
-    connection::client::{Client, Link},
+    connection::client::Client,
 };
 
 /// A policy that was derived from a log.
@@ -155,14 +155,7 @@ impl Client {
         };
         let mut kept = Vec::new();
         for log in first..=last {
-            kept.extend(
-                self.of_log(log)
-                    .call(
-                        |link: Link| async move { link.audit_api().get_checkpoint(request).await },
-                    )
-                    .await?
-                    .former,
-            );
+            kept.extend(self.of_log(log).send(&request).await?.former);
             if let Some(end) = self.known_logs().end(log) {
                 let checkpoint = end
                     .loss()

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use proofline_proto::{logs, v1};
 use proofline_verifier::{EntryIndex, InheritedRows, TreeSize, continued_by};
-use tonic::{Response, Status};
 
 use super::{ExportError, PAGE_SIZE, SessionName, SessionView};
 use crate::connection::{
-    client::{Client, Link},
+    client::{Client, RpcRequest},
     refusal::{Reason, Refusal},
     retry::CallError,
 };
@@ -92,15 +91,12 @@ impl Client {
     ) -> Result<(Vec<v1::SessionSummary>, TreeSize), CallError> {
         let (mut found, mut after, mut covered) = (Vec::new(), String::new(), u64::MAX);
         loop {
-            let call = |link: Link| {
-                let request = v1::ListSessionsRequest {
-                    tenant_id: tenant.to_owned(),
-                    after_session_id: after.clone(),
-                    page_size: PAGE_SIZE,
-                };
-                async move { link.audit_api().list_sessions(request).await }
+            let request = v1::ListSessionsRequest {
+                tenant_id: tenant.to_owned(),
+                after_session_id: after.clone(),
+                page_size: PAGE_SIZE,
             };
-            let page = self.call(call).await?;
+            let page = self.send(&request).await?;
             // Each page may be under another checkpoint: what the smallest covers is in all of
             // them.
             covered = covered.min(page.checkpoint_size);
@@ -124,11 +120,7 @@ impl Client {
         if request.log >= self.learn_logs().await?.newest() {
             return Err(ExportError::Missing("successor of that log"));
         }
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.logs_api().prove_rows(request).await }
-        };
-        let rows = self.of_log(request.log).call(call).await?.rows;
+        let rows = self.of_log(request.log).send(request).await?.rows;
         if rows.is_empty() {
             return Err(ExportError::Missing("row of that table"));
         }
@@ -142,21 +134,17 @@ impl Client {
 
     /// Calls the selected log, or else each log from the newest back, until one knows the session.
     /// Returns that log's client too.
-    pub(super) async fn in_newest_with_session<T, F, Fut>(
+    pub(super) async fn in_newest_with_session<R: RpcRequest>(
         &self,
-        mut call: F,
-    ) -> Result<(Self, T), CallError>
-    where
-        F: FnMut(Link) -> Fut,
-        Fut: Future<Output = Result<Response<T>, Status>>,
-    {
+        request: &R,
+    ) -> Result<(Self, R::Response), CallError> {
         if self.selected_log().is_some() {
-            return Ok((self.clone(), self.call(call).await?));
+            return Ok((self.clone(), self.send(request).await?));
         }
         let (mut newest, mut log) = (self.newest_log(), self.newest_log());
         loop {
             let client = self.of_log(log);
-            match client.call(&mut call).await {
+            match client.send(request).await {
                 _ if self.newest_log() > newest => {
                     (newest, log) = (self.newest_log(), self.newest_log())
                 }

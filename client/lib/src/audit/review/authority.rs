@@ -49,11 +49,7 @@ pub fn authority_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Auth
     for entry in entries {
         let Some(event) = &entry.event else { continue };
 
-        if let Some(credential) = event
-            .attribution
-            .as_ref()
-            .and_then(|attribution| attribution.credential.as_ref())
-        {
+        if let Some(credential) = event.credential() {
             authority.used(entry.index, credential);
         }
         if let Some((grant, request)) = call::token(entry) {

@@ -30,11 +30,7 @@ pub fn agent_entries<'a>(entries: &'a [LogEntry], agent: &str) -> Vec<&'a LogEnt
                 session.parent_session_id.as_str(),
             )
         });
-        let is_agent = event
-            .attribution
-            .as_ref()
-            .and_then(|by| by.agent.as_ref())
-            .is_some_and(|named| named.agent_id == agent);
+        let is_agent = event.agent().is_some_and(|named| named.agent_id == agent);
         let is_own = is_agent || sessions.contains(session) || sessions.contains(parent);
 
         let child = if let Some(Body::SubAgentSpawned(spawned)) = &event.body {

@@ -11,7 +11,7 @@ use prost::Message as _;
 
 use super::Collector;
 use crate::{
-    connection::{client::Link, retry::CallError},
+    connection::retry::CallError,
     ingest::{append_error::AppendError, lane::BATCH_EVENTS_MAX, source::SourceEvent},
 };
 
@@ -146,12 +146,11 @@ impl Collector {
         &mut self,
         events: Vec<v1::EventName>,
     ) -> Result<(DeduplicationScope, Vec<u64>), CallError> {
-        let request = &v1::FindEventsRequest {
+        let request = v1::FindEventsRequest {
             collector_id: self.signer.name().collector_id.clone(),
             events,
         };
-        let call = |link: Link| async move { link.ingest_api().find_events(request.clone()).await };
-        let response = match self.client.call(call).await {
+        let response = match self.client.send(&request).await {
             Ok(response) => response,
             // A node of an earlier release cannot be in a cluster under apply version 4.
             Err(error) if error.is_unimplemented() => v1::FindEventsResponse::default(),
@@ -172,10 +171,7 @@ impl Collector {
 }
 
 pub(crate) fn name_of(event: &v1::Event) -> v1::EventName {
-    let session_id = event
-        .session
-        .as_ref()
-        .map_or("", |session| &session.session_id);
+    let session_id = event.session_id();
     v1::EventName {
         session_id: session_id.to_owned(),
         event_id: event.event_id.clone(),

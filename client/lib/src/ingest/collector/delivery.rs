@@ -55,11 +55,7 @@ impl Collector {
             }
             // No node serves the batch's log. Reopening the lane shows whether the batch was
             // accepted.
-            CallError::GaveUp { .. }
-                if error
-                    .refusal()
-                    .is_some_and(|refusal| refusal.reason == Reason::LogNotHere) =>
-            {
+            CallError::GaveUp { .. } if error.has_reason(Reason::LogNotHere) => {
                 self.chain = ChainState::Unopened;
                 error.into()
             }

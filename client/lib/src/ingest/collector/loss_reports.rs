@@ -7,10 +7,7 @@
 use proofline_proto::{clock, feature::Feature, v1};
 
 use super::{ChainState, Collector, DraftBatch};
-use crate::{
-    connection::client::Link,
-    ingest::{append_error::AppendError, journal::Purpose, lane::Epoch},
-};
+use crate::ingest::{append_error::AppendError, journal::Purpose, lane::Epoch};
 
 impl Collector {
     /// Moves a lane beyond a log that is known to have ended in a loss, and reports its lost
@@ -62,16 +59,11 @@ impl Collector {
         };
 
         let lane = self.signer.name();
-        let request = &v1::GetCollectorHeadRequest {
+        let request = v1::GetCollectorHeadRequest {
             collector_id: lane.collector_id.clone(),
             lane: lane.lane,
         };
-        let head = self
-            .client
-            .call(|link: Link| async move {
-                link.ingest_api().get_collector_head(request.clone()).await
-            })
-            .await?;
+        let head = self.client.send(&request).await?;
         let registration = match head.registration {
             Some(registration) if Feature::LossReports.is_in(head.apply_version) => registration,
             _ => {

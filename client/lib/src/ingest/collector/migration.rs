@@ -252,11 +252,9 @@ impl Collector {
             // The short timeout comes first: a batch that is known to be in the log needs no
             // receipt, so it is not worth waiting for a node that serves the ended log.
             let mut sent = send(&self.client.with_retry(self.short()), &batch).await;
-            is_served = !sent.as_ref().is_err_and(|error| {
-                error
-                    .refusal()
-                    .is_some_and(|refusal| refusal.reason == Reason::LogNotHere)
-            });
+            is_served = !sent
+                .as_ref()
+                .is_err_and(|error| error.has_reason(Reason::LogNotHere));
             if sent.as_ref().is_err_and(CallError::is_retryable) && (is_served || !is_in_log) {
                 sent = send(&self.client, &batch).await;
             }

@@ -135,10 +135,7 @@ impl ContentPolicy {
         exact: &str,
         values_digest: Option<&str>,
     ) -> Result<Content, ContentError> {
-        let session = intent
-            .session
-            .as_ref()
-            .map_or("", |session| session.session_id.as_str());
+        let session = intent.session_id();
         let parts: Vec<_> = ["arguments", session, exact]
             .into_iter()
             .chain(values_digest)
@@ -290,10 +287,7 @@ pub fn owner_tags(event: &v1::Event) -> BTreeSet<String> {
 /// as dropped. Idempotent.
 pub(crate) fn name_owners(event: &mut v1::Event, mut owners: BTreeSet<String>) {
     owners.extend(owner_tags(event));
-    let initiator = event
-        .attribution
-        .as_ref()
-        .and_then(|attribution| attribution.initiator.as_ref());
+    let initiator = event.initiator();
     let has_initiator = initiator.is_some_and(|initiator| !initiator.subject.is_empty());
     let kinds: Vec<_> = event
         .payloads

@@ -41,6 +41,8 @@ const TICK: Duration = Duration::from_secs(1);
 pub struct RecordId(pub u64);
 
 /// A key that encrypts one message.
+#[derive(derive_more::Debug)]
+#[debug("SealingKey")]
 pub struct SealingKey(Zeroizing<[u8; 32]>);
 
 impl SealingKey {
@@ -94,12 +96,6 @@ impl SealingKey {
     /// No key encrypts a second message.
     fn nonce() -> Nonce {
         Nonce::assume_unique_for_key([0; 12])
-    }
-}
-
-impl std::fmt::Debug for SealingKey {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.write_str("SealingKey")
     }
 }
 

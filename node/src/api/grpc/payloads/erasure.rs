@@ -11,13 +11,16 @@ use proofline_proto::{
     Reason,
     v1::{self, GetErasureRequest, GetErasureResponse, NodeErasure},
 };
-use tonic::Status;
+use tonic::{Request, Status};
 
 use super::read::is_tenant;
 use crate::{
     api::{
-        access::{Caller, Rpc, TenantScope},
-        grpc::status::{malformed, unknown},
+        access::{Caller, Rpc},
+        grpc::{
+            authenticate,
+            status::{malformed, unknown},
+        },
     },
     context::NodeContext,
     payloads::{ErasureStatus, with_peer_timeout},
@@ -36,20 +39,16 @@ enum Target {
 }
 
 impl NodeContext {
-    pub(super) async fn erasure_of(
+    pub(super) async fn get_erasure(
         &self,
-        caller: &Caller,
-        request: GetErasureRequest,
+        request: Request<GetErasureRequest>,
     ) -> Result<GetErasureResponse, Status> {
-        self.check_role(
-            caller,
-            Rpc::GetErasure,
-            TenantScope::Tenant(&request.tenant_id),
-        )?;
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::GetErasure, &request.tenant_id)?;
 
         let target = self.target(&request).await?;
         let command = if request.with_command {
-            self.command(caller, &target).await?
+            self.command(&caller, &target).await?
         } else {
             None
         };

@@ -16,7 +16,7 @@ use proofline_proto::{
     v1::{self, AccessKind, AccessRecorded, PayloadRef, PayloadSelection},
 };
 use prost::Message as _;
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 
 use super::{ResponseStream, expired, find, full, no_commitment, paced};
 use crate::{
@@ -24,6 +24,7 @@ use crate::{
         access::{Caller, Rpc, TenantScope},
         grpc::{
             access_log::check_purpose,
+            authenticate,
             open_log::tenant,
             status::{beyond_log, erased, malformed, retryable_status, unknown, vault_status},
         },
@@ -65,11 +66,11 @@ struct BatchRead {
 }
 
 impl NodeContext {
-    pub(super) async fn read_one(
+    pub(super) async fn get_payload(
         &self,
-        caller: &Caller,
-        request: v1::GetPayloadRequest,
+        request: Request<v1::GetPayloadRequest>,
     ) -> Result<v1::GetPayloadResponse, Status> {
+        let (caller, request) = authenticate(request)?;
         self.check_begun()?;
         let index = EntryIndex(request.index);
         let size = self.progress.borrow().tree_size;
@@ -81,7 +82,7 @@ impl NodeContext {
             // The tenant is not known yet, but a caller without any role must not make this node
             // query the others.
             None if logs::log_of(index.0) < size.log() => {
-                self.check_role(caller, Rpc::GetEntry, TenantScope::AnyTenant)?;
+                self.check_role(&caller, Rpc::GetEntry, TenantScope::AnyTenant)?;
                 let place = PayloadPlace {
                     index: index.0,
                     digest: request.digest.clone(),
@@ -96,10 +97,10 @@ impl NodeContext {
         let scope = TenantScope::OwnerTenant(tenant.as_deref());
         let is_approver = entry.as_deref().is_some_and(asks_for_approval)
             && self
-                .check_role(caller, Rpc::GetApprovalPayload, scope)
+                .check_role(&caller, Rpc::GetApprovalPayload, scope)
                 .is_ok();
         if !is_approver {
-            self.check_role(caller, Rpc::GetPayload, scope)?;
+            self.check_role(&caller, Rpc::GetPayload, scope)?;
         }
 
         let entry = entry.ok_or_else(|| beyond_log(size.0))?;
@@ -115,7 +116,7 @@ impl NodeContext {
             return Err(erased(erasure.index.0));
         }
 
-        let access = self.access(caller, AccessKind::PayloadRead, &request.purpose)?;
+        let access = self.access(&caller, AccessKind::PayloadRead, &request.purpose)?;
         let _permit = self.payloads.admit_client().ok_or_else(full)?;
         self.record(AccessRecorded {
             question: commitment.digest,
@@ -136,18 +137,18 @@ impl NodeContext {
         })
     }
 
-    pub(super) async fn read_many(
+    pub(super) async fn read_payloads(
         &self,
-        caller: Caller,
-        request: v1::ReadPayloadsRequest,
+        request: Request<v1::ReadPayloadsRequest>,
     ) -> Result<ResponseStream<v1::ReadPayloadsResponse>, Status> {
+        let (caller, request) = authenticate(request)?;
         let v1::ReadPayloadsRequest {
             tenant_id: tenant,
             payloads: wanted,
             purpose,
             status_only,
         } = request;
-        self.check_role(&caller, Rpc::ReadPayloads, TenantScope::Tenant(&tenant))?;
+        self.check_tenant(&caller, Rpc::ReadPayloads, &tenant)?;
         check_purpose(&purpose)?;
 
         let is_valid = wanted.len() <= PAYLOAD_READ_MAX
@@ -359,13 +360,7 @@ impl NodeContext {
                 }
             }
         };
-        let mut fetching: FuturesUnordered<_> = self
-            .peers
-            .members()
-            .into_keys()
-            .filter(|node| *node != self.peers.node_id())
-            .map(fetch)
-            .collect();
+        let mut fetching: FuturesUnordered<_> = self.peers.others().map(fetch).collect();
 
         let mut arrived = Vec::new();
         while arrived.len() < wanted.len() {
@@ -415,12 +410,7 @@ impl NodeContext {
         place: PayloadPlace,
         failed_nodes: &mut FailedNodes,
     ) -> Result<Vec<u8>, Status> {
-        for node in self
-            .peers
-            .members()
-            .into_keys()
-            .filter(|node| *node != self.peers.node_id())
-        {
+        for node in self.peers.others() {
             if failed_nodes.contains_key(&node) {
                 continue;
             }

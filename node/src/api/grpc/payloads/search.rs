@@ -23,7 +23,7 @@ use proofline_proto::{
     },
 };
 use prost::Message as _;
-use tonic::Status;
+use tonic::{Request, Status};
 
 use super::{
     ResponseStream,
@@ -33,8 +33,11 @@ use super::{
 };
 use crate::{
     api::{
-        access::{Caller, Rpc, TenantScope},
-        grpc::status::{log_ended, malformed, refusal_status},
+        access::Rpc,
+        grpc::{
+            authenticate,
+            status::{log_ended, malformed, refusal_status},
+        },
     },
     context::NodeContext,
     payloads::{KeyCache, Vault, VaultError},
@@ -68,17 +71,13 @@ enum Source {
 }
 
 impl NodeContext {
-    pub(super) async fn search(
+    pub(super) async fn search_payloads(
         &self,
-        caller: Caller,
-        request: v1::SearchPayloadsRequest,
+        request: Request<v1::SearchPayloadsRequest>,
     ) -> Result<ResponseStream<SearchPayloadsResponse>, Status> {
+        let (caller, request) = authenticate(request)?;
         let scope = request.scope.clone().unwrap_or_default();
-        self.check_role(
-            &caller,
-            Rpc::SearchPayloads,
-            TenantScope::Tenant(&scope.tenant_id),
-        )?;
+        self.check_tenant(&caller, Rpc::SearchPayloads, &scope.tenant_id)?;
         check_request(&request, &scope).map_err(|problem| malformed(Reason::Malformed, problem))?;
 
         let in_force = self.progress.borrow().apply_version;
@@ -127,11 +126,7 @@ impl NodeContext {
                 }
 
                 // Between two steps, the role may have been revoked or the log may have ended.
-                node.check_role(
-                    &caller,
-                    Rpc::SearchPayloads,
-                    TenantScope::Tenant(&search.scope.tenant_id),
-                )?;
+                node.check_tenant(&caller, Rpc::SearchPayloads, &search.scope.tenant_id)?;
                 let state = node.state.view();
                 if state.log() != log {
                     return Err(log_ended(&node.newest_origin()));
@@ -392,10 +387,7 @@ fn found(
     excerpt: String,
 ) -> Result<v1::SearchMatch, VaultError> {
     let event = payload.event();
-    let agent = event
-        .attribution
-        .as_ref()
-        .and_then(|attribution| attribution.agent.as_ref());
+
     let name = |tool: v1::Tool| {
         if tool.server_id.is_empty() {
             tool.name
@@ -407,11 +399,8 @@ fn found(
     Ok(v1::SearchMatch {
         index: payload.index.0,
         committed_unix_ns: payload.committed.0,
-        session_id: event
-            .session
-            .as_ref()
-            .map_or_else(String::new, |session| session.session_id.clone()),
-        agent_id: agent.map_or_else(String::new, |agent| agent.agent_id.clone()),
+        session_id: event.session_id().to_owned(),
+        agent_id: event.agent_id().to_owned(),
         tool: payload.tool(state)?.map_or_else(String::new, name),
         verdict: payload.verdict().into(),
         name: searched_kind(event).name().to_owned(),

@@ -14,15 +14,18 @@ use proofline_proto::{
     peer::{HeldPayload, PayloadPlace},
     v1::{self, RegisterCollector, UploadedPayload},
 };
-use tonic::Status;
+use tonic::{Request, Status};
 
 use super::{expired, find, full, no_commitment, not_applied};
 use crate::{
     api::{
         access::{Caller, check_collector},
-        grpc::status::{
-            erased, exhausted, has_reason, malformed, refusal_status, refused, retryable_status,
-            vault_status,
+        grpc::{
+            authenticate,
+            status::{
+                erased, exhausted, has_reason, malformed, refusal_status, refused,
+                retryable_status, vault_status,
+            },
         },
     },
     context::NodeContext,
@@ -48,11 +51,11 @@ struct Copies {
 }
 
 impl NodeContext {
-    pub(super) async fn upload_one(
+    pub(super) async fn put_payload(
         &self,
-        caller: &Caller,
-        request: v1::PutPayloadRequest,
+        request: Request<v1::PutPayloadRequest>,
     ) -> Result<v1::PutPayloadResponse, Status> {
+        let (caller, request) = authenticate(request)?;
         let v1::PutPayloadRequest {
             collector_id,
             index,
@@ -60,7 +63,7 @@ impl NodeContext {
             salt,
             content,
         } = request;
-        let collector = self.active_collector(caller, &collector_id)?;
+        let collector = self.active_collector(&caller, &collector_id)?;
         check_form(&digest, &content)?;
         let _permit = self.payloads.admit_client().ok_or_else(full)?;
 
@@ -76,12 +79,12 @@ impl NodeContext {
         results.pop().unwrap_or_else(|| Err(no_commitment(index)))
     }
 
-    pub(super) async fn upload_batch(
+    pub(super) async fn put_payloads(
         &self,
-        caller: &Caller,
-        request: v1::PutPayloadsRequest,
+        request: Request<v1::PutPayloadsRequest>,
     ) -> Result<v1::PutPayloadsResponse, Status> {
-        let collector = self.active_collector(caller, &request.collector_id)?;
+        let (caller, request) = authenticate(request)?;
+        let collector = self.active_collector(&caller, &request.collector_id)?;
 
         let count = request.payloads.len();
         let bytes: usize = request

@@ -11,11 +11,9 @@
 //! Invariant: a reader never waits for a write, which RocksDB may stall for long. It overlays the
 //! buffered rows on the database's.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
+use parking_lot::{Mutex, MutexGuard};
 use proofline_ledger::{ChangeRef, Direction, KeyRange, Row, RowMap, StoreFault, Table};
 use rocksdb::DB;
 
@@ -176,7 +174,7 @@ impl WriteBuffer {
     }
 
     pub(super) fn layers(&self) -> MutexGuard<'_, Layers> {
-        self.layers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.layers.lock()
     }
 
     /// Returns whether the buffer must now be drained.
@@ -192,11 +190,7 @@ impl WriteBuffer {
     }
 
     fn spare_tables(&self) -> Box<Tables> {
-        let spare = self
-            .spare
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let spare = self.spare.lock().take();
         spare.unwrap_or_else(|| Box::new(std::array::from_fn(|_| RowMap::default())))
     }
 
@@ -205,7 +199,7 @@ impl WriteBuffer {
         self.layers().0.retain(|other| !Arc::ptr_eq(other, &layer));
         if let Some(Layer { mut tables, .. }) = Arc::into_inner(layer) {
             tables.iter_mut().for_each(RowMap::clear);
-            *self.spare.lock().unwrap_or_else(PoisonError::into_inner) = Some(tables);
+            *self.spare.lock() = Some(tables);
         }
     }
 }
@@ -259,10 +253,7 @@ impl StateDb {
         buffer: &WriteBuffer,
         first: impl FnOnce() -> Result<(), StoreError>,
     ) -> Result<&DB, StoreError> {
-        let _turn = buffer
-            .writing
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _turn = buffer.writing.lock();
         let Layers(due) = buffer.layers().clone();
         first()?;
 

@@ -137,10 +137,7 @@ impl<'a, 'e> PageVerifier<'a, 'e> {
                     (&verified.found, &verified.beside),
                     basis.registry,
                 )?;
-                verified
-                    .found
-                    .iter()
-                    .for_each(|found| self.cut.add(&found.entry));
+                verified.entries().for_each(|entry| self.cut.add(entry));
                 on_page(&verified);
             }
         }

@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use proofline_client::{CallError, Fault, Link, MembershipError, Reason};
+use proofline_client::{CallError, Fault, MembershipError, Reason};
 use proofline_joining::{Fingerprint, Member, NodePlacement};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::decode_canonical;
@@ -41,12 +41,7 @@ impl NewNode {
             .find_map(|file| Some((file, addresses(&file.request.wants)?)));
         let (file, addresses) = node_request.context("none of the requests is from a node")?;
 
-        let call = |link: Link| async move {
-            link.control_api()
-                .cluster_status(v1::ClusterStatusRequest {})
-                .await
-        };
-        let status = connection.client.call(call).await?;
+        let status = connection.client.send(&v1::ClusterStatusRequest {}).await?;
 
         let mut signed_id = None;
         let mut signed_lost = None;
@@ -183,25 +178,17 @@ impl NewNode {
 
 /// Nodes of earlier releases give only the genesis, from the first log.
 async fn admission_inputs(connection: &Connection) -> Result<v1::GetAdmissionInputsResponse> {
-    let call = |link: Link| async move {
-        link.cluster_api()
-            .get_admission_inputs(v1::GetAdmissionInputsRequest {})
-            .await
-    };
-    match connection.client.call(call).await {
+    let request = v1::GetAdmissionInputsRequest {};
+    match connection.client.send(&request).await {
         Err(CallError::Refused(refusal)) if refusal.code == tonic::Code::Unimplemented => (),
         result => return Ok(result?),
     }
 
-    let call = |link: Link| async move {
-        link.audit_api()
-            .get_entry(v1::GetEntryRequest { index: 0 })
-            .await
-    };
+    let request = v1::GetEntryRequest { index: 0 };
     let entry = connection
         .client
         .of_log(0)
-        .call(call)
+        .send(&request)
         .await
         .context("a new node needs the genesis of the first log")?
         .entry;

@@ -5,7 +5,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_backup::Address;
-use proofline_client::{BackupCheck, Link};
+use proofline_client::BackupCheck;
 use proofline_proto::{logs, v1};
 use proofline_views::{Connection, describe};
 
@@ -27,12 +27,12 @@ pub(super) struct RecordedRun {
 pub(super) async fn ledger_status(
     connection: Result<Connection>,
 ) -> Result<v1::ClusterStatusResponse> {
-    let call = |link: Link| async move {
-        link.control_api()
-            .cluster_status(v1::ClusterStatusRequest {})
-            .await
-    };
-    Ok(connection?.with_short_timeout().client.call(call).await?)
+    let request = v1::ClusterStatusRequest {};
+    Ok(connection?
+        .with_short_timeout()
+        .client
+        .send(&request)
+        .await?)
 }
 
 impl Reach {

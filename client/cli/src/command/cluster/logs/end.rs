@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use proofline_client::Link;
 use proofline_proto::{
     logs,
     v1::{self, command::Action},
@@ -33,13 +32,10 @@ pub(super) async fn prepare(
     let mut key = key.map(Vec::from).unwrap_or_default();
     let progress = progress::counter("nodes and witnesses ready");
     loop {
-        let call = |link: Link| {
-            let request = v1::PrepareSuccessorRequest {
-                log_public_key: key.clone(),
-            };
-            async move { link.logs_api().prepare_successor(request).await }
+        let request = v1::PrepareSuccessorRequest {
+            log_public_key: key.clone(),
         };
-        let answer = connection.client.call(call).await?;
+        let answer = connection.client.send(&request).await?;
         ensure!(
             key.is_empty() || key == answer.log_public_key,
             "the node answers for another key than the one that was given"

@@ -323,12 +323,8 @@ fn documents(
 /// updated. Proven misbehaviour is permanent.
 fn is_transient(error: &anyhow::Error) -> bool {
     matches!(Exit::of(error), Exit::Unreachable | Exit::Undecided)
-        || call_error(error).is_some_and(|error| {
-            error.is_retryable()
-                || error
-                    .refusal()
-                    .is_some_and(|refusal| refusal.reason == Reason::BeyondCheckpoint)
-        })
+        || call_error(error)
+            .is_some_and(|error| error.is_retryable() || error.has_reason(Reason::BeyondCheckpoint))
         || matches!(
             error.downcast_ref(),
             Some(HeldError::Untrusted(TrustError::QuorumNotMet { .. }))

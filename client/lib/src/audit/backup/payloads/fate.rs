@@ -113,12 +113,7 @@ impl PayloadRun<'_> {
     /// of a payload whose log they do not keep: its entry goes when it expires.
     async fn retention_time(&self) -> Result<u64> {
         let asking = || async {
-            let call = |link: Link| async move {
-                link.control_api()
-                    .cluster_status(v1::ClusterStatusRequest {})
-                    .await
-            };
-            let nodes = self.client.call(call).await?.nodes;
+            let nodes = self.client.send(&v1::ClusterStatusRequest {}).await?.nodes;
             let answering = nodes.iter().filter(|node| node.error.is_empty());
             Result::Ok(
                 answering

@@ -8,7 +8,7 @@ use proofline_proto::{logs, v1};
 use proofline_verifier::EntryIndex;
 use prost::Message as _;
 
-use crate::{BackupError, CallError, Client, EntryReader, Link, ReadMode, audit::backup::pages};
+use crate::{BackupError, CallError, Client, EntryReader, ReadMode, audit::backup::pages};
 
 /// An object ends with the page that takes it to one of these limits.
 const SEGMENT_ENTRIES: usize = 65_536;
@@ -114,11 +114,7 @@ impl StateFetcher {
     pub(super) async fn next(&mut self) -> Result<Option<StatePart>, CallError> {
         let (mut part, mut bytes) = (StatePart::default(), 0);
         while let Some(request) = self.request.take_if(|_| bytes < PART_BYTES) {
-            let call = |link: Link| {
-                let request = request.clone();
-                async move { link.logs_api().prove_rows(request).await }
-            };
-            let page = self.client.call(call).await?;
+            let page = self.client.send(&request).await?;
 
             bytes += page.encoded_len();
             self.request = page.rows.last().map(|last| v1::ProveRowsRequest {

@@ -12,10 +12,7 @@ use super::{
     ContentRecord, Priority, SharedQueue,
     batch_size::{BatchSize, retry_policy},
 };
-use crate::{
-    connection::client::Link,
-    ingest::{content::sealed_store::RecordId, payload::PayloadUpload},
-};
+use crate::ingest::{content::sealed_store::RecordId, payload::PayloadUpload};
 
 /// How long content waits for a fuller batch. Each batch costs every node a sync, which competes
 /// with those that verdicts wait for.
@@ -116,12 +113,7 @@ async fn upload_batch(
             Ok(()) => state.counters().delivered += 1,
             // Disks fill together, and are freed again. Meanwhile the content waits for as long as
             // the queue has room.
-            Err(error)
-                if error.is_retryable()
-                    || error
-                        .refusal()
-                        .is_some_and(|refusal| refusal.reason == Reason::PayloadStoreFull) =>
-            {
+            Err(error) if error.is_retryable() || error.has_reason(Reason::PayloadStoreFull) => {
                 outcome = Err(error.to_string());
                 continue;
             }
@@ -141,14 +133,11 @@ pub(super) async fn follow_quota(queue: Arc<SharedQueue>) {
     loop {
         let mark = queue.mark();
         if read_at != Some(mark) {
-            let call = |link: Link| {
-                let request = v1::GetCollectorHeadRequest {
-                    collector_id: queue.collector_id.clone(),
-                    lane: 0,
-                };
-                async move { link.ingest_api().get_collector_head(request).await }
+            let request = v1::GetCollectorHeadRequest {
+                collector_id: queue.collector_id.clone(),
+                lane: 0,
             };
-            match queue.client.call(call).await {
+            match queue.client.send(&request).await {
                 Ok(head) => {
                     queue.state().note_quota(&head);
                     read_at = Some(mark);
