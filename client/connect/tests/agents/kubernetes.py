@@ -120,7 +120,9 @@ class Lab:
         (LAB / "relay.toml").write_text(f"""\
 data_dir = "{directory}/data"
 [listen]
-http = "127.0.0.1:8443"
+# A listener on loopback has no TLS. The sandbox has no other address.
+http = "0.0.0.0:8443"
+hosts = ["127.0.0.1"]
 tls = {{ certificate = "{CERTIFICATE}", key = "{KEY}" }}
 [[tenant]]
 id = "acme"
@@ -132,7 +134,7 @@ review_token_sha256 = "{hashlib.sha256(REVIEWER.encode()).hexdigest()}"
     def start_relay(self) -> subprocess.Popen[bytes]:
         relay = start("proofline-relay run --config relay.toml")
         wait_until(lambda: answers(8443, "/issuers/acme/jwks.json") or relay.poll() is not None)
-        assert relay.poll() is None, (LAB / "proofline-relay.log").read_text()
+        assert answers(8443, "/issuers/acme/jwks.json"), (LAB / "proofline-relay.log").read_text()
         return relay
 
     def configure_api_server(self) -> None:
