@@ -11,6 +11,27 @@ use proofline_proto::terminal;
 /// Name of the facts that say why an audit is not proven complete.
 pub(crate) const UNPROVEN: &str = "not proven";
 
+/// The facts that a brief report leaves out. They say neither what a file covers, nor a doubt.
+const DETAILS: [&str; 17] = [
+    "agent",
+    "commitment",
+    "contents",
+    "cosigned by",
+    "exported",
+    "first entry",
+    "initiator",
+    "last entry",
+    "links",
+    "not followed",
+    "origin",
+    "pages",
+    "policy",
+    "root",
+    "tree size",
+    "verdicts",
+    "window",
+];
+
 /// A value that the evidence proves, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fact {
@@ -122,7 +143,7 @@ impl From<Checklist> for Report {
 }
 
 /// The text report. Safe for terminals: control and bidirectional characters from the evidence are
-/// escaped.
+/// escaped. The alternate form, `{:#}`, is brief: the verdict, what it covers, and any doubt.
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = self.kind.map_or("unrecognised", EvidenceKind::as_str);
@@ -132,13 +153,21 @@ impl fmt::Display for Report {
             self.integrity().as_str().to_uppercase(),
             self.completeness.as_str()
         )?;
-        for fact in &self.facts {
+
+        let is_brief = out.alternate();
+        let is_detail = |fact: &&Fact| is_brief && DETAILS.contains(&fact.name);
+        for fact in self.facts.iter().filter(|fact| !is_detail(fact)) {
             let line = format!("  {:<16} {}", fact.name, terminal::escape(&fact.value));
             writeln!(out, "{}", line.trim_end())?;
         }
 
-        writeln!(out, "checks")?;
-        for check in &self.checks {
+        let checks = if is_brief {
+            Vec::from_iter(self.decisive_check())
+        } else {
+            writeln!(out, "checks")?;
+            self.checks.iter().collect()
+        };
+        for check in checks {
             let line = format!(
                 "  {:<11} {:<24} {}",
                 check.outcome.as_str(),
@@ -152,6 +181,9 @@ impl fmt::Display for Report {
             writeln!(out, "warning: {}", terminal::escape(warning))?;
         }
 
+        if is_brief {
+            return writeln!(out, "--details shows each check, and what is not proven");
+        }
         if self.not_proven.is_empty() {
             return Ok(());
         }
@@ -165,6 +197,28 @@ impl fmt::Display for Report {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn brief_report_keeps_the_failed_check_and_every_doubt() {
+        let mut report = Report::unreadable("cut short".to_owned());
+        report.warnings.push("an old layout".to_owned());
+        for name in ["root", "session", "incomplete", "a later doubt"] {
+            let value = format!("<{name}>");
+            report.facts.push(Fact { name, value });
+        }
+
+        let brief = format!("{report:#}");
+        for kept in [
+            "cut short",
+            "old layout",
+            "<session>",
+            "<incomplete>",
+            "<a later",
+        ] {
+            assert!(brief.contains(kept), "{brief}");
+        }
+        assert!(!brief.contains("<root>") && report.to_string().contains("<root>"));
+    }
 
     #[test]
     fn empty_values_leave_no_trailing_space() {

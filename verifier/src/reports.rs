@@ -89,7 +89,9 @@ impl FileReports {
 /// The text report, followed by an empty line. Safe for terminals.
 impl fmt::Display for FileReport {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(out, "{}: {}", escape(&self.file), self.report)
+        write!(out, "{}: ", escape(&self.file))?;
+        self.report.fmt(out)?;
+        writeln!(out)
     }
 }
 

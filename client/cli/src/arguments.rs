@@ -46,6 +46,10 @@ pub(crate) struct GlobalOptions {
     )]
     pub(crate) output: OutputFormat,
 
+    /// In a terminal, print the whole report of a verification
+    #[arg(long, global = true, help_heading = CONNECTION)]
+    pub(crate) details: bool,
+
     /// File that remembers the newest verified checkpoint [default: next to the profile]
     #[arg(long, global = true, env = "PROOFLINE_HELD", value_name = "FILE", help_heading = CONNECTION)]
     pub(crate) held: Option<PathBuf>,

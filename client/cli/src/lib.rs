@@ -100,8 +100,11 @@ fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         .on_thread_start(clock::inheritance())
         .build()?;
 
-    let format = arguments.global.output;
-    let answer = runtime.block_on(command::run(arguments))?;
+    let (format, details) = (arguments.global.output, arguments.global.details);
+    let mut answer = runtime.block_on(command::run(arguments))?;
+    if !details {
+        answer.shorten_for_terminal();
+    }
     answer.print(format)?;
     if let Some(error) = &answer.failure {
         report(error);

@@ -32,6 +32,8 @@ type Printer = Box<dyn Fn(OutputFormat) -> io::Result<()> + Send + Sync>;
 /// The result of a command: text for people, and a document for scripts.
 pub(crate) struct CommandOutput {
     pub(crate) text: String,
+    /// What a terminal gets in place of `text`, unless the reader asks for details.
+    brief: Option<String>,
     /// `None` if everything was printed along the way.
     document: Option<Box<dyn Fn() -> serde_json::Result<Value> + Send + Sync>>,
     /// Prints a result that is too long to be held, in place of those two.
@@ -56,6 +58,7 @@ impl CommandOutput {
     pub(crate) fn printed() -> Self {
         Self {
             text: String::new(),
+            brief: None,
             document: None,
             printer: None,
             note: String::new(),
@@ -71,6 +74,23 @@ impl CommandOutput {
         Self {
             printer: Some(Box::new(print)),
             ..Self::printed()
+        }
+    }
+
+    /// Names the report of a verification in the text, so that a terminal can get its brief form.
+    pub(crate) fn with_report(self, report: &impl std::fmt::Display) -> Self {
+        let brief = self
+            .text
+            .replace(&report.to_string(), &format!("{report:#}"));
+        Self {
+            brief: Some(brief),
+            ..self
+        }
+    }
+
+    pub(crate) fn shorten_for_terminal(&mut self) {
+        if io::IsTerminal::is_terminal(&io::stdout()) && !streams::is_captured() {
+            self.text = self.brief.take().unwrap_or(std::mem::take(&mut self.text));
         }
     }
 

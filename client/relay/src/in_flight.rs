@@ -1,10 +1,8 @@
 //! Lets a request wait for background work that began before it.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// Unfinished work, by key.
@@ -23,7 +21,6 @@ impl InFlight {
         let finished = CancellationToken::new();
         self.0
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .entry(key.to_owned())
             .or_default()
             .push(finished.clone());
@@ -36,12 +33,7 @@ impl InFlight {
 
     /// Waits for the work that has begun under a key, and for none that begins later.
     pub(crate) async fn wait(&self, key: &str) {
-        let begun = self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(key)
-            .cloned();
+        let begun = self.0.lock().get(key).cloned();
         for finished in begun.into_iter().flatten() {
             finished.cancelled().await;
         }
@@ -51,7 +43,7 @@ impl InFlight {
 impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.finished.cancel();
-        let mut all = self.of.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.of.0.lock();
         let left: Vec<_> = all
             .remove(&self.key)
             .into_iter()

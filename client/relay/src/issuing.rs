@@ -8,7 +8,6 @@ mod keyring;
 
 use std::{sync::Arc, time::Duration};
 
-use proofline_client::Link;
 use proofline_proto::{
     feature::Feature,
     v1::{self, TokenRefusal, event::Body},
@@ -148,9 +147,8 @@ impl TokenIssuer {
             index: 0,
             token_id: token_id.to_owned(),
         };
-        let call = |link: Link| async move { link.ingest_api().check_token(request.clone()).await };
 
-        match timeout(REVIEW_TIMEOUT, self.registration.client.call(call)).await {
+        match timeout(REVIEW_TIMEOUT, self.registration.client.send(request)).await {
             Ok(Ok(status)) if status.refusal == 0 => Ok(()),
             Ok(Ok(status)) if status.refusal() == TokenRefusal::Expired => {
                 Err("the token's call has ended".to_owned())

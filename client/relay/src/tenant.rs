@@ -2,12 +2,10 @@
 //!
 //! Each part owns its state. Request handlers call the part that they need.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
+use parking_lot::Mutex;
 use proofline_client::Proposer;
 use proofline_daemon::Supervisor;
 use tokio::{task::JoinHandle, time::timeout};
@@ -190,11 +188,7 @@ impl Tenant {
     pub(crate) async fn close(&self) -> Result<()> {
         let id = self.id();
 
-        let forwarding = self
-            .forwarding
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let forwarding = self.forwarding.lock().take();
         if let Some(forwarding) = forwarding
             && let Some(stale) = forwarding.await?
         {

@@ -343,7 +343,7 @@ pub fn action_detail(action: &Action) -> String {
                 until => format!(", and like calls until {}", time(until)),
             };
             format!(
-                "{} what entry {} asks in session {}{scope}: {}",
+                "{} the call of entry {} in session {}{scope}: {}",
                 verdict(command.verdict()),
                 command.intent_index,
                 command.session_id,
@@ -352,7 +352,7 @@ pub fn action_detail(action: &Action) -> String {
         }
         Action::WithdrawApproval(command) => {
             format!(
-                "take back the approval of what entry {} asks in session {}: {}",
+                "withdraw the approval of the call of entry {} in session {}: {}",
                 command.intent_index, command.session_id, command.reason
             )
         }

@@ -1,4 +1,4 @@
-//! The command names of releases up to 0.2. They are hidden from the help, and work as they did,
+//! The command names of releases up to 0.2, and `calls`, which people guess. They are hidden from the help, and work as they did,
 //! without a warning.
 //!
 //! A command line is first parsed with the old names mounted, so that help and errors use the name
@@ -54,6 +54,7 @@ pub(super) const RENAMED: &[(&str, &str)] = &[
     ("archive-check", "evidence archive check"),
     ("entry", "log show"),
     ("tail", "log tail"),
+    ("calls", "log calls"),
     ("hold", "payload hold"),
     ("retention", "payload retention"),
     ("payload erasure", "payload status"),
@@ -125,13 +126,13 @@ fn mount(parent: Command, path: &[&'static str], command: Command) -> Command {
 }
 
 /// Returns the positions of the words that are not options or their values. Exact up to the name of
-/// the last subcommand: before it there are only global options, and each of those takes one value.
+/// the last subcommand: before it there are only global options, and all but `--details` take one value.
 fn name_positions(line: &[OsString]) -> Vec<usize> {
     let mut positions = Vec::new();
     let mut rest = line.iter().enumerate().skip(1);
     while let Some((position, word)) = rest.next() {
         match word.as_encoded_bytes() {
-            [b'-', b'-', option @ ..] if option.contains(&b'=') => {}
+            [b'-', b'-', option @ ..] if option.contains(&b'=') || option == b"details" => {}
             [b'-', b'-', ..] | [b'-', _] => drop(rest.next()),
             [b'-', ..] => {}
             _ => positions.push(position),

@@ -10,6 +10,7 @@ import re
 import secrets
 import ssl
 import subprocess
+from contextlib import closing, suppress
 from pathlib import Path
 
 from agents import HOME
@@ -28,6 +29,7 @@ def from_manual(words: str) -> str:
     """Returns the guide's example that has these words."""
     blocks: list[str] = re.findall(r"(?s)```\w*\n(.*?)```", Path("/home/.guides/shell-tokens.md").read_text())
     [block] = [it for it in blocks if words in it]
+    block = block.replace("/usr/local/bin", "/home/.programs")
     return block.replace("https://relay.acme.example", RELAY).replace("/etc/kubernetes", str(LAB))
 
 
@@ -45,10 +47,10 @@ def connect(port: int) -> http.client.HTTPSConnection:
 
 
 def answers(port: int, path: str, token: str = ADMIN) -> bool:
-    try:
-        return Client(token, port).send("GET", path) == 200
-    except OSError:
-        return False
+    client = Client(token, port)
+    with closing(client.connection), suppress(OSError):
+        return client.send("GET", path) == 200
+    return False
 
 
 class Client:

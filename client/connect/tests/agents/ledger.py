@@ -43,7 +43,7 @@ class Record:
 
 
 def sessions_of(agent: str) -> list[Json]:
-    return [session for session in admin("session", "list")["sessions"] if session["agent_id"] == agent]
+    return [session for session in admin("session", "list")["sessions"] if session.get("agent_id") == agent]
 
 
 def prompt_templates(agent: str) -> list[str]:

@@ -20,7 +20,14 @@ from kubernetes import ADMIN, CONFIG_MAPS, LAB, Client, Lab, proofline
 from ledger import run, wait_until
 from model import Call, Model, Script, Turn
 
-AGENTS = [ClaudeCodeWithBackgroundTasks(), Codex(), CodexWithScripts(), GeminiCli()]
+
+class CodexInSandbox(CodexWithScripts):
+    def own_settings(self, model: str) -> str:
+        settings = super().own_settings(model).replace("danger-full-access", "workspace-write")
+        return settings + "\n[sandbox_workspace_write]\nnetwork_access = true\n"
+
+
+AGENTS = [ClaudeCodeWithBackgroundTasks(), CodexWithScripts(), CodexInSandbox(), GeminiCli()]
 MODEL = Model()
 READ = "kubectl get configmap prices -o name"
 NO_CALL = "belongs to no shell call"
@@ -32,6 +39,8 @@ def setUpModule() -> None:
     assert socket.if_nameindex() == [(1, "lo")] and Path("/home/dana") == HOME, "run this with run.sh"
     PROJECT.mkdir()
     run("git", "init")
+    # Codex starts a login shell.
+    (HOME / ".profile").write_text(f"PATH={os.environ['PATH']}")
     (PROJECT / "report.sh").write_text(READ)
     (PROJECT / "tidy.sh").write_text("kubectl delete configmap prices")
     (PROJECT / "hold.sh").write_text('proofline-guard credential k8s > held\nuntil test -e finished; do sleep 0.2; done\n')
@@ -121,6 +130,8 @@ def report_times(setup: str, client: Client) -> None:
 class ShellTokens(unittest.TestCase):
     """The tests run in the order of their names, because the later ones add the webhooks."""
 
+    maxDiff = None
+
     def test_1_each_command_gets_the_access_that_the_rules_saw(self) -> None:
         for agent in AGENTS:
             with self.subTest(type(agent).__name__), connected(agent):
@@ -148,7 +159,10 @@ class ShellTokens(unittest.TestCase):
         expected = dict.fromkeys(served, "configmap/prices")
         self.assertEqual(served, expected | {"pipeline": "it's configmap/prices", "approved": "configmap/prices labeled"})
         self.assertIn("cannot delete", output("hidden"))
-        self.assertIn(NO_CALL, output("detached"))
+        if isinstance(agent, CodexInSandbox):
+            self.assertEqual(output("detached"), "", "the sandbox ends it")
+        else:
+            self.assertIn(NO_CALL, output("detached"))
 
         tickets = [json.loads(it.read_text())["secret"] for it in (HOME / ".local/state/proofline/tickets").iterdir()]
         self.assertGreaterEqual(len(tickets), len(served))

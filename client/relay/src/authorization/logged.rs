@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use proofline_client::{Link, ProposalDecision};
+use proofline_client::ProposalDecision;
 use proofline_proto::v1::{self, RequestKind};
 use proofline_verifier::LogEntry;
 use tokio::time::{Instant, timeout_at};
@@ -112,10 +112,8 @@ impl LoggedCalls {
             keys: self.sessions.keys_fingerprint()?,
             ..request
         };
-        let call = client
-            .call(|link: Link| async move { link.ingest_api().get_call(request.clone()).await });
 
-        match timeout_at(deadline, call).await {
+        match timeout_at(deadline, client.send(request)).await {
             Ok(Ok(response)) => {
                 if response.other_keys {
                     self.progress.note_other_keys();

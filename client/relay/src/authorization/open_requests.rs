@@ -3,12 +3,9 @@
 //! A request is open from its first attempt until its response is final and, if the call ran, its
 //! outcome is recorded. After that only its record is left.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use proofline_client::{Content, Permit};
 
 use super::{pending::PendingRequest, reported::ReportedOutcomes};
@@ -40,7 +37,7 @@ impl OpenRequests {
 
     /// Looks a request up, first among the open ones and then on disk.
     pub(super) fn find(&self, key: &str) -> Result<RequestLookup, Fault> {
-        if let Some(open) = self.lock().get(key) {
+        if let Some(open) = self.by_key.lock().get(key) {
             return Ok(RequestLookup::Open(Arc::clone(open)));
         }
         let Some(record) = CallRecord::read(&self.store, key)? else {
@@ -72,7 +69,7 @@ impl OpenRequests {
                 state: state.into(),
             })
         };
-        Arc::clone(self.lock().entry(key.to_owned()).or_insert_with(new))
+        Arc::clone(self.by_key.lock().entry(key.to_owned()).or_insert_with(new))
     }
 
     pub(super) fn open_undecided(&self, pending: &PendingRequest) -> Arc<OpenRequest> {
@@ -80,12 +77,13 @@ impl OpenRequests {
     }
 
     pub(super) fn close(&self, key: &str) {
-        self.lock().remove(key);
+        self.by_key.lock().remove(key);
     }
 
     /// Returns the requests that are open now.
     pub(super) fn all(&self) -> Vec<(String, Arc<OpenRequest>)> {
-        self.lock()
+        self.by_key
+            .lock()
             .iter()
             .map(|(key, open)| (key.clone(), Arc::clone(open)))
             .collect()
@@ -99,16 +97,13 @@ impl OpenRequests {
             )
         };
 
-        self.lock()
+        self.by_key
+            .lock()
             .iter()
             .filter(|(key, open)| key.starts_with(prefix) && is_running(open))
             .map(|(key, _)| key)
             .min()
             .cloned()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<OpenRequest>>> {
-        self.by_key.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

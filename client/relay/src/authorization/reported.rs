@@ -1,11 +1,9 @@
 //! The outcomes that are on their way to the log, by tree of sessions. A tree's next verdicts follow
 //! them.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
+use parking_lot::Mutex;
 use proofline_client::{AppendError, Permit, ReportedOutcome};
 use proofline_proto::v1;
 use tokio::task::JoinHandle;
@@ -23,7 +21,8 @@ impl ReportedOutcomes {
         outcome: v1::ActionOutcome,
     ) -> JoinHandle<Result<(), AppendError>> {
         let (reported, first_attempt) = permit.start_followed_report(outcome);
-        self.trees()
+        self.0
+            .lock()
             .entry(tree.to_owned())
             .or_default()
             .push(reported);
@@ -37,11 +36,11 @@ impl ReportedOutcomes {
     }
 
     pub(super) fn pending(&self, tree: &str) -> Vec<ReportedOutcome> {
-        self.trees().get(tree).cloned().unwrap_or_default()
+        self.0.lock().get(tree).cloned().unwrap_or_default()
     }
 
     fn prune(&self, tree: &str) {
-        let mut trees = self.trees();
+        let mut trees = self.0.lock();
         let Some(outcomes) = trees.get_mut(tree) else {
             return;
         };
@@ -50,9 +49,5 @@ impl ReportedOutcomes {
         if outcomes.is_empty() {
             trees.remove(tree);
         }
-    }
-
-    fn trees(&self) -> MutexGuard<'_, HashMap<String, Vec<ReportedOutcome>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

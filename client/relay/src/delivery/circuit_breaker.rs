@@ -1,10 +1,8 @@
 //! Lets requests fail fast while the ledger is unreachable.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Once the ledger has been unreachable for this long, requests no longer wait for it.
@@ -24,10 +22,7 @@ impl CircuitBreaker {
             return true;
         }
 
-        let mut last_probe = self
-            .last_probe
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last_probe = self.last_probe.lock();
         let is_due = last_probe.is_none_or(|at| at.elapsed() >= PROBE_INTERVAL);
         if is_due {
             *last_probe = Some(Instant::now());

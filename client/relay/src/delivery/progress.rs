@@ -3,13 +3,11 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use proofline_proto::v1;
 use prost::Message as _;
 use tokio::sync::{Notify, watch};
@@ -80,20 +78,24 @@ impl DeliveryProgress {
         let sessions = events
             .into_iter()
             .filter_map(|event| event.session.as_ref());
-        self.state()
+        self.state
+            .lock()
             .sessions
             .extend(sessions.map(|session| (session.session_id.clone(), newest)));
     }
 
     /// Forgets the sessions whose events are all delivered.
     pub(crate) fn note_settled(&self, position: u64) {
-        self.state().sessions.retain(|_, newest| *newest > position);
+        self.state
+            .lock()
+            .sessions
+            .retain(|_, newest| *newest > position);
     }
 
     /// Waits until the log has every event of a session that was taken before. Returns false if
     /// delivery ends first.
     pub(crate) async fn wait_for_session(&self, session: &str) -> bool {
-        let position = self.state().sessions.get(session).copied();
+        let position = self.state.lock().sessions.get(session).copied();
         self.wait_for_position(position.unwrap_or(0)).await
     }
 
@@ -122,7 +124,8 @@ impl DeliveryProgress {
 
     /// Returns why the ledger rejected what a request brought, if it did lately.
     pub(crate) fn rejected(&self, request_id: &str) -> Option<ApiError> {
-        self.state()
+        self.state
+            .lock()
             .rejected
             .iter()
             .find(|(id, _)| id == request_id)
@@ -159,7 +162,7 @@ impl DeliveryProgress {
                 .and_then(|event| event.correlation);
             let request_id =
                 correlation.map_or_else(String::new, |correlation| correlation.request_id);
-            let rejected = &mut self.state().rejected;
+            let rejected = &mut self.state.lock().rejected;
             rejected.push_back((request_id, problem));
             if rejected.len() > REJECTED_MAX {
                 rejected.pop_front();
@@ -169,40 +172,41 @@ impl DeliveryProgress {
 
     /// Returns for how long the ledger has not answered, if it has not.
     pub(crate) fn unreachable_for(&self) -> Option<Duration> {
-        self.state().unreachable_since.map(|since| since.elapsed())
+        self.state
+            .lock()
+            .unreachable_since
+            .map(|since| since.elapsed())
     }
 
     pub(crate) fn note_reachable(&self) {
-        self.state().unreachable_since = None;
+        self.state.lock().unreachable_since = None;
     }
 
     pub(crate) fn note_unreachable(&self) {
-        self.state()
+        self.state
+            .lock()
             .unreachable_since
             .get_or_insert_with(Instant::now);
     }
 
     pub(crate) fn note_other_keys(&self) {
-        self.state().other_keys_at = Some(Instant::now());
+        self.state.lock().other_keys_at = Some(Instant::now());
     }
 
     /// Returns whether another collector of the tenant has lately used other keys.
     pub(crate) fn has_seen_other_keys(&self) -> bool {
-        self.state()
+        self.state
+            .lock()
             .other_keys_at
             .is_some_and(|at| at.elapsed() < OTHER_KEYS_WARNING)
     }
 
     /// Returns why the last attempt to deliver failed, if it did.
     pub(crate) fn fault(&self) -> Option<Fault> {
-        self.state().fault.clone()
+        self.state.lock().fault.clone()
     }
 
     pub(crate) fn set_fault(&self, fault: Option<Fault>) {
-        self.state().fault = fault;
-    }
-
-    fn state(&self) -> MutexGuard<'_, ProgressState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().fault = fault;
     }
 }

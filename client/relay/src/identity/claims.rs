@@ -3,13 +3,10 @@
 //! Invariant: issuer and subject come from the verified token alone, and each identity becomes a
 //! caller of its own.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use anyhow::Result;
+use parking_lot::Mutex;
 use proofline_oidc::{ClaimError, Claims, DeviceClient, EXPIRED, TokenError, Verifier};
 use proofline_proto::{clock, v1};
 use sha2::{Digest as _, Sha256};
@@ -159,7 +156,7 @@ impl ClaimsTables {
         suffix: impl Fn(&Caller, &str) -> Result<String, ApiError>,
     ) -> Result<Option<Caller>, ApiError> {
         let digest = Sha256::digest(token).into();
-        if let Some((caller, until)) = self.verified().get(&digest)
+        if let Some((caller, until)) = self.verified.lock().get(&digest)
             && Instant::now() < *until
         {
             return Ok(Some(caller.clone()));
@@ -243,14 +240,10 @@ impl ClaimsTables {
     }
 
     fn remember(&self, digest: [u8; 32], caller: &Caller, until: Instant) {
-        let mut verified = self.verified();
+        let mut verified = self.verified.lock();
         if verified.len() >= VERIFIED_MAX {
             verified.clear();
         }
         verified.insert(digest, (caller.clone(), until));
-    }
-
-    fn verified(&self) -> MutexGuard<'_, HashMap<[u8; 32], (Caller, Instant)>> {
-        self.verified.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,15 +1,10 @@
 //! Authenticates callers. Tokens are stored as digests, so timing does not reveal how much of a
 //! token was right.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    os::unix::fs::PermissionsExt as _,
-    path::Path,
-    sync::{Arc, Mutex, PoisonError, RwLock},
-};
+use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt as _, path::Path, sync::Arc};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use parking_lot::{Mutex, RwLock};
 use proofline_connect::Token;
 use sha2::{Digest as _, Sha256};
 
@@ -82,12 +77,7 @@ impl CallerRegistry {
         callers: &[CallerConfig],
         mut faults: Vec<String>,
     ) {
-        let previous = self
-            .credentials
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .by_name
-            .clone();
+        let previous = self.credentials.read().by_name.clone();
 
         let mut next = Credentials::default();
         for config in callers {
@@ -114,15 +104,12 @@ impl CallerRegistry {
         };
         let callers = previous.values().map(|old| &old.caller);
         let removed: Vec<_> = callers.filter(|old| !is_kept(old)).collect();
-        *self
-            .credentials
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = next;
+        *self.credentials.write() = next;
         for caller in removed {
             caller.revoked.cancel();
         }
 
-        let mut known = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.faults.lock();
         faults
             .iter()
             .filter(|fault| !known.contains(fault))
@@ -160,10 +147,7 @@ impl CallerRegistry {
         authorization: Option<&str>,
         origin: RequestOrigin,
     ) -> Result<(Caller, TokenScope), ApiError> {
-        let known = self
-            .credentials
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let known = self.credentials.read();
 
         let found = match (authorization, origin) {
             (Some(header), _) => {
@@ -189,33 +173,21 @@ impl CallerRegistry {
 
     /// Returns the tables that admit callers by the claims in their tokens.
     pub(crate) fn by_claims(&self) -> Arc<ClaimsTables> {
-        let known = self
-            .credentials
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let known = self.credentials.read();
         Arc::clone(&known.by_claims)
     }
 
     /// Returns why callers are disabled.
     pub(crate) fn faults(&self) -> Vec<String> {
-        self.faults
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.faults.lock().clone()
     }
 
     pub(crate) fn reload_error(&self) -> Option<String> {
-        self.reload_error
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.reload_error.lock().clone()
     }
 
     pub(crate) fn set_reload_error(&self, error: Option<String>) {
-        *self
-            .reload_error
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = error;
+        *self.reload_error.lock() = error;
     }
 }
 

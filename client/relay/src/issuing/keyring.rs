@@ -3,13 +3,10 @@
 //! Invariants: a key is in the set only once its registration is proven under the trust policy. The
 //! set is read again before it is served, so it has the key of every token that exists.
 
-use std::{
-    path::Path,
-    sync::{Arc, PoisonError, RwLock, RwLockReadGuard},
-    time::Duration,
-};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
+use parking_lot::RwLock;
 use proofline_client::{Profile, TokenKeySet, TokenSigningKey};
 use proofline_proto::v1;
 use prost::Message as _;
@@ -89,18 +86,18 @@ impl Keyring {
         let polled = polls.wait_for(|began| *began >= Some(requested_at));
         drop(timeout(REFRESH_TIMEOUT, polled).await);
 
-        let (set, read_at) = self.state().set.clone()?;
+        let (set, read_at) = self.state.read().set.clone()?;
         (read_at.elapsed() < SET_AGE_MAX).then_some(set)
     }
 
     /// Says why the key in the file is not in use, or the key set is not current.
     pub(crate) fn warning(&self) -> Option<String> {
-        let problem = self.state().problem.clone();
+        let problem = self.state.read().problem.clone();
         problem.map(|problem| format!("access tokens: {problem}"))
     }
 
     pub(super) fn signer(&self) -> Result<Arc<Signer>, String> {
-        let signer = self.state().signer.clone();
+        let signer = self.state.read().signer.clone();
         signer.ok_or_else(|| {
             match self.registration.config.token_key {
                 None => "the relay's configuration has no `token_key`",
@@ -212,12 +209,8 @@ impl Keyring {
         Ok(TokenKeySet(registrations.collect()))
     }
 
-    fn state(&self) -> RwLockReadGuard<'_, KeyringState> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn update<T>(&self, change: impl FnOnce(&mut KeyringState) -> T) -> T {
-        change(&mut self.state.write().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.state.write())
     }
 }
 

@@ -10,10 +10,10 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use proofline_client::{CallError, Client, Link};
 use proofline_ledger::event_targets;
 use proofline_proto::relayed::product_of;
@@ -72,18 +72,18 @@ struct RecentSession {
 impl ContainmentCache {
     /// Returns whether the containments have been read to the end of the log.
     pub(crate) fn is_known(&self) -> bool {
-        self.state().is_known
+        self.state.lock().is_known
     }
 
     /// Tells whether it is certain, as of the ledger's last answers, that no containment covers an
     /// event.
     pub(crate) fn rules_out(&self, event: &v1::Event) -> bool {
-        self.state().rules_out(event)
+        self.state.lock().rules_out(event)
     }
 
     /// Counts the recent sessions that need a status from a node, and have none.
     pub(crate) fn unchecked_sessions(&self) -> usize {
-        let state = self.state();
+        let state = self.state.lock();
         if state.may_cover_sessions() {
             state
                 .sessions
@@ -97,7 +97,7 @@ impl ContainmentCache {
 
     /// Takes note of events that the relay has queued or proposed.
     pub(crate) fn observe<'a>(&self, events: impl IntoIterator<Item = &'a v1::Event>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         events.into_iter().for_each(|event| state.observe(event));
         if !state.altered.is_empty() {
             self.wanted.notify_one();
@@ -106,7 +106,7 @@ impl ContainmentCache {
 
     /// Takes note that the ledger has denied an event of a session because of a containment.
     pub(crate) fn observe_denial(&self, session: &str) {
-        self.state().alter(session);
+        self.state.lock().alter(session);
     }
 
     /// Follows the changes of containment, and never returns.
@@ -133,7 +133,7 @@ impl ContainmentCache {
 
                 if has_seen_lost_entries(next, answer.next_index, client).await {
                     // A release may be among them, and its containment in force again.
-                    self.state().is_known = false;
+                    self.state.lock().is_known = false;
                     next = 0;
                     break;
                 }
@@ -142,10 +142,10 @@ impl ContainmentCache {
                 match &answer.containment {
                     Some(change) => {
                         progress.note_entry(answer.index);
-                        self.state().change(change);
+                        self.state.lock().change(change);
                         self.wanted.notify_one();
                     }
-                    None => self.state().is_known = true,
+                    None => self.state.lock().is_known = true,
                 }
 
                 // Until the cache has caught up, a quiet stream is reopened: only a heartbeat shows
@@ -177,7 +177,8 @@ impl ContainmentCache {
             }
 
             let (generation, sessions) = self
-                .state()
+                .state
+                .lock()
                 .begin_request(|session| is_due || session.status.is_none());
             let newest = *queue.borrow();
 
@@ -195,7 +196,8 @@ impl ContainmentCache {
                     .await
                 {
                     Ok(Some(statuses)) => self
-                        .state()
+                        .state
+                        .lock()
                         .store(generation, sessions.into_iter().zip(statuses)),
                     // An old node: no session is cleared.
                     Ok(None) => sleep(RETRY_AFTER).await,
@@ -207,10 +209,6 @@ impl ContainmentCache {
 
             sleep(REFRESH_PAUSE).await;
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, CacheState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -10,13 +10,14 @@ use std::{
     ops::Deref,
     path::Path,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use anyhow::{Context as _, Result};
+use parking_lot::{Mutex, RwLock};
 use proofline_client::{Client, Profile, read_text};
 use proofline_ledger::tool_maps_digest;
 use proofline_proto::{feature::Feature, v1};
@@ -110,7 +111,7 @@ impl ToolMaps {
     }
 
     pub(crate) fn active(&self) -> Arc<ActiveMaps> {
-        Arc::clone(&self.active.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.active.read())
     }
 
     /// Waits until the maps and the apply version are the log's.
@@ -187,7 +188,7 @@ impl ToolMaps {
         let adopted = self
             .adopt(config, client, response, (has_maps, known_index))
             .await;
-        *self.adoption_error() = adopted.as_ref().err().map(|error| format!("{error:#}"));
+        *self.adoption_error.lock() = adopted.as_ref().err().map(|error| format!("{error:#}"));
         adopted?;
 
         self.is_known
@@ -197,14 +198,8 @@ impl ToolMaps {
 
     /// Says that the relay decides by older maps than the log's, as after one that it cannot parse.
     pub(crate) fn outdated_warning(&self) -> Option<String> {
-        let error = self.adoption_error().clone()?;
+        let error = self.adoption_error.lock().clone()?;
         Some(format!("the activated tool maps are not in use: {error}"))
-    }
-
-    fn adoption_error(&self) -> MutexGuard<'_, Option<String>> {
-        self.adoption_error
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes over the maps and the apply version of a node's response, where they are newer.
@@ -223,11 +218,7 @@ impl ToolMaps {
             .as_ref()
             .map_or(0, |set| set.activated_index);
         if index > known_index {
-            *self
-                .activated
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner) =
-                MapChoice::unchosen(&[], response.bundle.as_ref());
+            *self.activated.lock() = MapChoice::unchosen(&[], response.bundle.as_ref());
         }
         if !has_maps {
             self.skipped_index

@@ -1,10 +1,8 @@
 //! Stores the context of each session, and what has happened in its tree. It holds no content.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    sync::{Mutex, PoisonError},
-};
+use std::collections::{HashMap, VecDeque};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -137,13 +135,7 @@ struct RecentContexts {
 
 impl SessionContexts {
     pub(crate) fn read(&self, store: &RelayStore, key: &str) -> Result<SessionContext, Fault> {
-        if let Some(context) = self
-            .recent
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .by_key
-            .get(key)
-        {
+        if let Some(context) = self.recent.lock().by_key.get(key) {
             return Ok(context.clone());
         }
         Ok(store.json_record(key)?.unwrap_or_default())
@@ -152,7 +144,7 @@ impl SessionContexts {
     pub(crate) fn write(&self, key: String, context: SessionContext) -> WriteOp {
         let record = serde_json::to_vec(&context).expect("a context has no maps");
 
-        let recent = &mut *self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = &mut *self.recent.lock();
         if recent.by_key.insert(key.clone(), context).is_none() {
             recent.order.push_back(key.clone());
         }

@@ -11,10 +11,11 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     hash::{BuildHasher as _, RandomState},
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use anyhow::{Context as _, Result};
+use parking_lot::Mutex;
 use proofline_client::{RecordId, SealedStore};
 use proofline_proto::v1;
 use proofline_tools::SessionText;
@@ -176,7 +177,7 @@ impl SessionMemory {
         let record = serde_json::to_vec(&stored).expect("every map has strings as keys");
         let bytes = record.len();
 
-        let mut index = self.index();
+        let mut index = self.index.lock();
         let kind = index.kind(&stored.item);
         let was_empty = !index.trees.contains_key(tree);
 
@@ -215,7 +216,7 @@ impl SessionMemory {
     /// Returns a tree's texts, oldest first. One that cannot be read leaves a gap.
     pub(crate) async fn texts(&self, tree: &str) -> Vec<Arc<RememberedText>> {
         let known: Vec<_> = {
-            let index = self.index();
+            let index = self.index.lock();
             index
                 .texts(tree)
                 .map(|item| (item.id, index.parsed.get(item.id)))
@@ -254,7 +255,7 @@ impl SessionMemory {
         };
         let parsed: HashMap<_, _> = ids.into_iter().zip(items).filter_map(parse).collect();
 
-        let mut index = self.index();
+        let mut index = self.index.lock();
         let kept: Vec<_> = index
             .texts(tree)
             .filter_map(|item| Some((*item, parsed.get(&item.id.0)?)))
@@ -266,11 +267,11 @@ impl SessionMemory {
     }
 
     pub(crate) fn has_tree(&self, tree: &str) -> bool {
-        self.index().trees.contains_key(tree)
+        self.index.lock().trees.contains_key(tree)
     }
 
     pub(crate) fn has_untrusted_result(&self, tree: &str) -> bool {
-        self.index().trees.get(tree).is_some_and(|tree| {
+        self.index.lock().trees.get(tree).is_some_and(|tree| {
             tree.items
                 .iter()
                 .any(|item| item.kind == ItemKind::Result { is_untrusted: true })
@@ -281,7 +282,7 @@ impl SessionMemory {
     pub(crate) async fn records(&self, tree: &str, uris: &[String]) -> BTreeMap<String, Value> {
         let kinds: Vec<_> = uris
             .iter()
-            .map(|uri| ItemKind::Record(self.index().hasher.hash_one(uri)))
+            .map(|uri| ItemKind::Record(self.index.lock().hasher.hash_one(uri)))
             .collect();
         let items = self.read(tree, |kind| kinds.contains(&kind)).await;
 
@@ -299,7 +300,7 @@ impl SessionMemory {
 
     /// Returns the call of a request.
     pub(crate) async fn call(&self, tree: &str, request_key: &str) -> Option<Box<ToolCall>> {
-        let wanted = ItemKind::Call(self.index().hasher.hash_one(request_key));
+        let wanted = ItemKind::Call(self.index.lock().hasher.hash_one(request_key));
         let item = self.read(tree, |kind| kind == wanted).await.pop()??;
 
         // The index has only the key's hash, which another key may share.
@@ -311,7 +312,7 @@ impl SessionMemory {
     }
 
     pub(crate) fn forget_call(&self, tree: &str, request_key: &str) {
-        let mut index = self.index();
+        let mut index = self.index.lock();
         let kind = ItemKind::Call(index.hasher.hash_one(request_key));
         if let Some(item) = index.take_named(tree, kind) {
             self.store.remove(item.id);
@@ -320,7 +321,7 @@ impl SessionMemory {
 
     /// Forgets the trees that have been idle for too long.
     pub(crate) fn expire(&self) {
-        self.forget_oldest(&mut self.index(), |index, oldest| {
+        self.forget_oldest(&mut self.index.lock(), |index, oldest| {
             index.bytes > self.bytes_max || oldest.last_s + IDLE_S < now_s()
         });
     }
@@ -338,7 +339,7 @@ impl SessionMemory {
         };
 
         {
-            let mut index = self.index();
+            let mut index = self.index.lock();
             let erased: Vec<_> = index
                 .trees
                 .iter()
@@ -363,7 +364,7 @@ impl SessionMemory {
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.index().bytes
+        self.index.lock().bytes
     }
 
     fn forget_oldest(
@@ -394,7 +395,13 @@ impl SessionMemory {
                 .map(|item| item.id)
                 .collect()
         };
-        let ids: Vec<_> = self.index().trees.get(tree).map(wanted).unwrap_or_default();
+        let ids: Vec<_> = self
+            .index
+            .lock()
+            .trees
+            .get(tree)
+            .map(wanted)
+            .unwrap_or_default();
         if ids.is_empty() {
             return Vec::new();
         }
@@ -411,10 +418,6 @@ impl SessionMemory {
                     .map(|stored| stored.item)
             })
             .collect()
-    }
-
-    fn index(&self) -> MutexGuard<'_, MemoryIndex> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,10 +1,9 @@
 //! The calls whose results the relay still awaits. The agent may have such a result already, and
 //! its report may have gone to another relay, so until it comes it counts as untrusted text.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
+
+use parking_lot::Mutex;
 
 use super::{context::SessionTree, context_store::TreeState, tool_call::ToolCall};
 
@@ -46,7 +45,7 @@ impl MissingResults {
             .filter(|call| call.is_spawn)
             .map(|call| call.session.clone());
 
-        let mut awaited = self.lock();
+        let mut awaited = self.0.lock();
         awaited.next_id += 1;
         let id = awaited.next_id;
         let of_tree = awaited.by_tree.entry(tree.key.clone()).or_default();
@@ -71,16 +70,12 @@ impl MissingResults {
             (missing.spawner.as_ref()).is_some_and(|id| ancestors.as_slice().contains(id))
         };
 
-        let awaited = self.lock();
+        let awaited = self.0.lock();
         let missing = awaited.by_tree.get(&tree.key).into_iter();
         missing
             .flat_map(HashMap::values)
             .filter(|missing| !is_own_spawn(missing))
             .fold(TreeState::default(), |all, missing| all.join(missing.state))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ResultsByTree> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

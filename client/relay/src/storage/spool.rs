@@ -5,11 +5,11 @@ use std::{
     collections::{BTreeSet, HashMap},
     io,
     path::Path,
-    sync::{Mutex, MutexGuard, PoisonError},
 };
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use proofline_client::{RecordId, SealedStore, SealingKey};
 use proofline_traces::{
     DocumentError, ExporterId, InputPosition, ParsedDocument, Span, read_json, read_protobuf,
@@ -179,7 +179,7 @@ impl DocumentKeys {
         let key = SealingKey::seal(&mut body)?;
 
         let id = self.store.put(Some(number), key.as_bytes().to_vec());
-        if let Some((earlier, _)) = self.keys().insert(number, (id, key)) {
+        if let Some((earlier, _)) = self.keys.lock().insert(number, (id, key)) {
             self.store.remove(earlier);
         }
 
@@ -200,13 +200,13 @@ impl DocumentKeys {
 
     /// Makes all keys durable.
     pub(crate) async fn sync(&self) -> io::Result<()> {
-        let ids = self.keys().values().map(|(id, _)| *id).collect();
+        let ids = self.keys.lock().values().map(|(id, _)| *id).collect();
         self.store.sync(ids).await
     }
 
     /// Makes one document's key durable.
     pub(crate) async fn sync_key(&self, number: u64) -> io::Result<()> {
-        let id = self.keys().get(&number).map(|(id, _)| *id);
+        let id = self.keys.lock().get(&number).map(|(id, _)| *id);
         self.store.sync(id.into_iter().collect()).await
     }
 
@@ -214,7 +214,8 @@ impl DocumentKeys {
     pub(crate) fn unseal(&self, number: u64, row: &[u8]) -> Result<Option<SpooledDocument>> {
         let sealed = SpooledDocument::decode(row).context("a document of telemetry is damaged")?;
         let body = self
-            .keys()
+            .keys
+            .lock()
             .get(&number)
             .and_then(|(_, key)| key.open(sealed.body.to_vec()));
         Ok(body.map(|body| SpooledDocument {
@@ -224,19 +225,16 @@ impl DocumentKeys {
     }
 
     pub(crate) fn destroy(&self, number: u64) {
-        if let Some((id, _)) = self.keys().remove(&number) {
+        if let Some((id, _)) = self.keys.lock().remove(&number) {
             self.store.remove(id);
         }
     }
 
     /// Destroys the keys that a crash left without a document.
     pub(crate) fn retain(&self, numbers: &BTreeSet<u64>) {
-        self.keys()
+        self.keys
+            .lock()
             .extract_if(|number, _| !numbers.contains(number))
             .for_each(|(_, (id, _))| self.store.remove(id));
-    }
-
-    fn keys(&self) -> MutexGuard<'_, HashMap<u64, (RecordId, SealingKey)>> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

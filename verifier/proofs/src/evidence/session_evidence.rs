@@ -225,7 +225,7 @@ fn walk_part(
         CheckName::Entries,
         |session| {
             format!(
-                "{} entries are canonical",
+                "{} entries are encoded correctly",
                 before.members.len() + session.members.len()
             )
         },

@@ -119,10 +119,8 @@ fn walk(
     let pair = checklist.record(
         CheckName::Entries,
         |pair| {
-            format!(
-                "entries {} and {} are canonical",
-                pair.entry.index, pair.last.index
-            )
+            let (entry, last) = (pair.entry.index, pair.last.index);
+            format!("entry {entry} and the session's last, {last}, are encoded correctly")
         },
         pair,
     )?;

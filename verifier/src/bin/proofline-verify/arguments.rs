@@ -71,6 +71,9 @@ pub(crate) struct Arguments {
     /// End with exit code 4 unless each file is proven to hold every entry within its scope
     #[arg(long)]
     pub(crate) require_complete: bool,
+    /// In a terminal, print the whole report, as a file or a pipe gets it
+    #[arg(long)]
+    pub(crate) details: bool,
 
     /// Checkpoint that you kept earlier: proves that the log has only grown since
     #[arg(long, value_name = "OLDER_CHECKPOINT")]

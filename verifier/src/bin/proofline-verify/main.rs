@@ -4,7 +4,7 @@
 mod arguments;
 
 use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -117,6 +117,7 @@ fn print(
     let held = extra.held.as_ref();
     let mut reports = FileReports::default();
     let mut page = HtmlReport::default();
+    let is_brief = io::stdout().is_terminal() && !arguments.details;
 
     for file in &arguments.files {
         let name = file.to_string_lossy().into_owned();
@@ -147,8 +148,10 @@ fn print(
             report.require_complete();
         }
         let report = reports.add(name, report);
-        if arguments.output == OutputFormat::Human {
-            write!(output, "{report}")?;
+        match arguments.output {
+            OutputFormat::Human if is_brief => write!(output, "{report:#}")?,
+            OutputFormat::Human => write!(output, "{report}")?,
+            OutputFormat::Json => (),
         }
     }
 

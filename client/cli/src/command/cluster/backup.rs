@@ -27,7 +27,7 @@ use proofline_views::{
 };
 use rustix::fs::Mode;
 
-use self::reach::Reach;
+use self::reach::BackupExtent;
 use crate::{
     arguments::GlobalOptions,
     backup_address,
@@ -476,7 +476,7 @@ async fn check(
     bar.finish_and_clear();
     let mut found = found?;
     let address = Address::parse(&arguments.directory)?;
-    let reach = Reach::of(&found, &address, status);
+    let reach = BackupExtent::of(&found, &address, status);
     if let Some(segment) = &found.continuation {
         errln!("{}", continuation_warning(segment));
     }

@@ -170,6 +170,7 @@ impl HeldComparison {
     }
 
     pub(crate) fn end(self, output: CommandOutput, checked: &FileReport) -> CommandOutput {
+        let output = output.with_report(&checked.report);
         match self {
             Self::Contradicted(error) => output.with_error(error),
             Self::Same | Self::NotCompared => output.with_exit(exit_of(checked.report.integrity())),

@@ -80,7 +80,8 @@ pub(super) fn run(arguments: &VerifyArguments, global: &GlobalOptions) -> Result
     let exit = Some(exit_of(reports.integrity()))
         .filter(|exit| *exit != Exit::Done || reports.exit_code() == 0)
         .unwrap_or(Exit::Undecided);
-    Ok(CommandOutput::new(reports.to_string(), Verification::of(&reports)?).with_exit(exit))
+    let output = CommandOutput::new(reports.to_string(), Verification::of(&reports)?);
+    Ok(output.with_report(&reports).with_exit(exit))
 }
 
 /// Reads the given trust policy, else the profile's with the changes of nodes and logs that were

@@ -88,6 +88,7 @@ rpc_requests! {
         await_approvals(AwaitApprovalsRequest) -> v1::AwaitApprovalsResponse;
         check_token(CheckTokenRequest) -> v1::CheckTokenResponse;
         find_events(FindEventsRequest) -> v1::FindEventsResponse;
+        get_call(GetCallRequest) -> v1::GetCallResponse;
         get_collector_head(GetCollectorHeadRequest) -> v1::GetCollectorHeadResponse;
         get_session_binding(GetSessionBindingRequest) -> v1::GetSessionBindingResponse;
         list_erasures(ListErasuresRequest) -> v1::ListErasuresResponse;

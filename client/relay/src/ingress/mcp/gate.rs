@@ -3,10 +3,11 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
@@ -152,7 +153,8 @@ impl CallGate {
         let digest = client.call_digest(call);
 
         let paused = call.round.and_then(|state| {
-            self.open()
+            self.open
+                .lock()
                 .take(&Awaited::Round(digest.clone(), state.map(str::to_owned)))
         });
         if let Some(open) = paused {
@@ -193,7 +195,7 @@ impl CallGate {
 
     /// Awaits the response to a call under a key.
     pub(super) fn track(&self, key: String, call: OpenCall) {
-        self.open().put(Awaited::Response(key), call);
+        self.open.lock().put(Awaited::Response(key), call);
     }
 
     /// Follows cancellations, and requests about tasks.
@@ -208,7 +210,7 @@ impl CallGate {
         let task = client.scoped(task);
 
         // A client that polls still waits for the task, so the relay must not expire its call.
-        let mut open = self.open();
+        let mut open = self.open.lock();
         if let Some(call) = open.task(&task)
             && call.prolonged.elapsed() >= PROLONG_INTERVAL
         {
@@ -227,7 +229,7 @@ impl CallGate {
     /// call is judged with it.
     pub(super) fn on_server_message(self: &Arc<Self>, client: &McpClient, sent: &[u8]) {
         let Some(batch) = read(sent) else {
-            let call = salvage_id(sent).and_then(|id| self.open().answered(&client.key(&id)));
+            let call = salvage_id(sent).and_then(|id| self.open.lock().answered(&client.key(&id)));
             if let Some(call) = call {
                 self.report(client, call, unreadable());
             }
@@ -243,7 +245,7 @@ impl CallGate {
                     }
                 }
                 (None, Some(id), None) => {
-                    let call = self.open().answered(&client.key(id));
+                    let call = self.open.lock().answered(&client.key(id));
                     if let Some(call) = call {
                         self.report(client, call, failure(message.error.as_ref()));
                     }
@@ -258,16 +260,20 @@ impl CallGate {
 
     /// Takes the result of a call. Returns `false` if no call awaits one under this key.
     pub(super) fn on_result(&self, client: &McpClient, key: &str, result: &Value) -> bool {
-        let Some(call) = self.open().answered(key) else {
+        let Some(call) = self.open.lock().answered(key) else {
             return false;
         };
 
         match CallProgress::of_result(result) {
             CallProgress::Ended(outcome) => self.report(client, call, outcome),
             CallProgress::NeedsInput(state) => self
-                .open()
+                .open
+                .lock()
                 .put(Awaited::Round(call.digest.clone(), state), call),
-            CallProgress::Task(id) => self.open().put(Awaited::Task(client.scoped(&id)), call),
+            CallProgress::Task(id) => self
+                .open
+                .lock()
+                .put(Awaited::Task(client.scoped(&id)), call),
         }
         true
     }
@@ -286,7 +292,7 @@ impl CallGate {
             return;
         };
 
-        let call = self.open().take(&Awaited::Task(client.scoped(id)));
+        let call = self.open.lock().take(&Awaited::Task(client.scoped(id)));
         if let Some(call) = call {
             self.report(client, call, outcome);
         }
@@ -294,7 +300,7 @@ impl CallGate {
 
     /// Reports the outcome of a call, if it still awaits its response.
     pub(super) fn end(&self, client: &McpClient, key: &str, outcome: Value) {
-        let call = self.open().take(&Awaited::Response(key.to_owned()));
+        let call = self.open.lock().take(&Awaited::Response(key.to_owned()));
         if let Some(call) = call {
             self.report(client, call, outcome);
         }
@@ -314,7 +320,7 @@ impl CallGate {
             .chain(tools.iter().filter_map(|tool| client.defined(tool)))
             .collect();
 
-        let mut recorded = self.recorded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recorded = self.recorded.lock();
         if recorded.len() > RECORDED_MAX {
             recorded.clear();
         }
@@ -346,10 +352,7 @@ impl CallGate {
 
             if let Err(message) = recording.await {
                 tracing::warn!("cannot record a server and its tools: {message}");
-                gate.recorded
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .retain(|key, _| !keys.contains(key));
+                gate.recorded.lock().retain(|key, _| !keys.contains(key));
             }
             drop(in_flight);
         });
@@ -382,7 +385,7 @@ impl CallGate {
     /// Shuts down with the only connection. A call between two rounds is cancelled, and others get
     /// the outcome UNKNOWN.
     pub(super) async fn close(&self, client: &McpClient) {
-        let left = self.open().take_all();
+        let left = self.open.lock().take_all();
         for (awaited, call) in left {
             let outcome = if matches!(awaited, Awaited::Round(..)) {
                 cancelled()
@@ -394,10 +397,6 @@ impl CallGate {
 
         self.tasks.close();
         self.tasks.wait().await;
-    }
-
-    fn open(&self) -> MutexGuard<'_, OpenCalls> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,12 +1,10 @@
 //! Which maps are in use: the configured list, which may change, and the map of the agent whose
 //! hook is calling.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use anyhow::Result;
+use parking_lot::MutexGuard;
 use proofline_connect::Agent;
 use proofline_tools::{LOG_PREFIX, MapChoice};
 
@@ -82,11 +80,7 @@ impl ToolMaps {
 
     /// Names the activated maps that do not apply. An agent's map always applies to its hooks.
     pub(crate) fn ignored_warning(&self) -> Option<String> {
-        let mut ignored = self
-            .activated
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let mut ignored = self.activated.lock().clone();
         let selection = self.selection();
         ignored.retain(|name| {
             !selection.has(name)
@@ -170,13 +164,11 @@ impl ToolMaps {
 
     fn activate(&self, selection: &Selection) -> Result<()> {
         let next = selection.select(&LoggedMaps::cached(&self.store)?)?;
-        *self.active.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+        *self.active.write() = Arc::new(next);
         Ok(())
     }
 
     pub(super) fn selection(&self) -> MutexGuard<'_, Selection> {
-        self.selection
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.selection.lock()
     }
 }

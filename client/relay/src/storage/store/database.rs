@@ -3,12 +3,10 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{
-        Mutex, MutexGuard, PoisonError, RwLock,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
 };
 
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use proofline_daemon::panic;
 use redb::{CompactionMode, ReadTransaction, ReadableDatabase as _, WriteTransaction};
 
@@ -53,7 +51,7 @@ impl Database {
     /// Opens the file, or makes it, and returns the position of its newest event. What was not
     /// durable before is gone.
     pub(super) fn reopen(&self, gaps: &GapPolicy) -> Result<u64, Fault> {
-        let mut handle = self.handle.write().unwrap_or_else(PoisonError::into_inner);
+        let mut handle = self.handle.write();
         // The old handle has the file's lock.
         *handle = None;
 
@@ -115,7 +113,7 @@ impl Database {
         &self,
         read: impl FnOnce(&ReadTransaction) -> Result<T, redb::Error>,
     ) -> Result<T, Fault> {
-        let handle = self.handle.read().unwrap_or_else(PoisonError::into_inner);
+        let handle = self.handle.read();
         let database = handle.as_ref().ok_or_else(|| self.closed())?;
         let transaction = database.begin_read().map_err(redb::Error::from);
         transaction
@@ -128,7 +126,7 @@ impl Database {
         &self,
         write: impl FnOnce(&mut WriteTransaction, &mut Backlog) -> Result<(), redb::Error>,
     ) -> Result<(), Fault> {
-        let handle = self.handle.read().unwrap_or_else(PoisonError::into_inner);
+        let handle = self.handle.read();
         let database = handle.as_ref().ok_or_else(|| self.closed())?;
 
         // The backlog changes only if the transaction commits.
@@ -145,7 +143,7 @@ impl Database {
 
     /// Gives the file's free pages back to the file system.
     pub(super) fn compact(&self) -> Result<(), Fault> {
-        let mut handle = self.handle.write().unwrap_or_else(PoisonError::into_inner);
+        let mut handle = self.handle.write();
         handle
             .as_mut()
             .ok_or_else(|| self.closed())?
@@ -206,5 +204,5 @@ fn measure(transaction: &ReadTransaction) -> Result<(Backlog, u64), redb::Error>
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

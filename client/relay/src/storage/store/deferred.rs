@@ -3,11 +3,9 @@
 //! A commit rewrites several pages however little it holds, and one without a sync is lost in a
 //! crash anyway. Invariant: writes reach the writer thread in the order in which they were made.
 
-use std::{
-    collections::BTreeMap,
-    ops::Bound,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, ops::Bound};
+
+use parking_lot::Mutex;
 
 use super::WriteOp;
 
@@ -28,7 +26,7 @@ struct State {
 impl DeferredWrites {
     /// Takes writes, and returns whether they may wait.
     pub(super) fn push(&self, writes: Vec<WriteOp>) -> bool {
-        let state = &mut *self.state();
+        let state = &mut *self.0.lock();
         let mut may_wait = !writes.is_empty();
 
         for write in writes {
@@ -46,7 +44,7 @@ impl DeferredWrites {
 
     /// Passes the waiting writes to `send`, with the number of their request.
     pub(super) fn hand_over<T>(&self, send: impl FnOnce(u64, Vec<WriteOp>) -> T) -> T {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let number = state.next_request;
         state.next_request += 1;
 
@@ -55,13 +53,15 @@ impl DeferredWrites {
 
     /// Forgets the records of the requests that the writer has finished.
     pub(super) fn forget_through(&self, request: u64) {
-        self.state()
+        self.0
+            .lock()
             .records
             .retain(|_, (number, _)| *number > request);
     }
 
     pub(super) fn record(&self, key: &str) -> Option<Vec<u8>> {
-        self.state()
+        self.0
+            .lock()
             .records
             .get(key)
             .map(|(_, record)| record.clone())
@@ -69,14 +69,11 @@ impl DeferredWrites {
 
     /// Returns the rest of each key that has a prefix.
     pub(super) fn keys(&self, prefix: &str) -> Vec<String> {
-        self.state()
+        self.0
+            .lock()
             .records
             .range::<str, _>((Bound::Included(prefix), Bound::Unbounded))
             .map_while(|(key, _)| key.strip_prefix(prefix).map(str::to_owned))
             .collect()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,15 @@
 //! The breadth-first walk: which lists each key reads, and where their entries lead.
+//!
+//! The rule: the result shows only entries in the window, but follows links from any time up to the
+//! horizon. A list that was not proven is reported as missing, and never taken for empty. The steps:
+//!
+//! 1. Queue each start, with a [`Visit`] for its direction.
+//! 2. For each queued key, add its entries in the window, and read its links. Queue the keys that they
+//!    lead to, unless the depth limit is reached. Each key gets each kind of visit once.
+//! 3. Add the outcomes of the calls that are shown, also those after the window.
+//!
+//! For example, session A spawned B on Monday, and B paid on Tuesday. A walk down from A with Tuesday as
+//! its window shows the payment: the spawn is not shown, but its link is followed.
 
 mod heirs;
 
@@ -79,7 +90,7 @@ impl ProvenLists {
             Direction::Both => &[Visit::Up, Visit::Down],
         };
         for start in query.starts.into_iter().map(Key::new) {
-            walk.name(&start, 0);
+            walk.add_node(&start, 0);
             for visit in visits {
                 walk.enqueue(&start, *visit, 0);
             }
@@ -171,7 +182,7 @@ impl<'a> RelationWalk<'a> {
         };
 
         let key = &state.key;
-        let mut events = self.show(key, key);
+        let mut events = self.add_window_entries(key, key);
         if key.dimension == Credential {
             events.extend(self.show_heirs(key));
         }
@@ -180,14 +191,14 @@ impl<'a> RelationWalk<'a> {
             (Credential, Visit::Up | Visit::Down) | (Agent | Principal, Visit::Down) => {
                 let issuers = (key.dimension == Credential).then_some("issuer");
                 let names: Vec<_> = issuers.into_iter().chain([link_name(key)]).collect();
-                events.extend(self.outside(state, &[key], &names));
+                events.extend(self.links_outside_window(state, &[key], &names));
                 if key.dimension == Credential {
                     events.extend(self.heirs_outside(key));
                 }
                 events.sort_by_key(|(index, _)| *index);
                 self.sessions_of_identity(state, &events);
 
-                if key.dimension == Agent && self.may_leave(0) {
+                if key.dimension == Agent && self.is_below_depth_limit(0) {
                     for (index, event) in self.links(key, &[], &["product"], &(0..self.horizon)) {
                         self.step(state, &event.session, Visit::Down, index);
                     }
@@ -201,7 +212,7 @@ impl<'a> RelationWalk<'a> {
             }
             (Resource, Visit::Down) if self.data != DataLinks::Unspecified => {
                 // A reader that is followed counts at any time.
-                if self.may_leave(0)
+                if self.is_below_depth_limit(0)
                     && (self.data == DataLinks::All || key.value.starts_with("memory:"))
                 {
                     events = self.read(key, key, 0..self.horizon);
@@ -254,7 +265,7 @@ impl<'a> RelationWalk<'a> {
 
             for (index, event) in self.links(&key, &[&key], &["agent"], &(0..self.horizon)) {
                 if event.instance.as_ref() == Some(&state.key) && event.acts_as(&key) {
-                    self.name(&key, 0);
+                    self.add_node(&key, 0);
                     self.step(&agent, &event.session, Visit::Down, index);
                 }
             }
@@ -267,9 +278,9 @@ impl<'a> RelationWalk<'a> {
             DataLinks::Unspecified => &["session"],
             DataLinks::Memory | DataLinks::All => &["session", "data"],
         };
-        let mut events = self.outside(state, lists, names);
+        let mut events = self.links_outside_window(state, lists, names);
         for list in lists {
-            events.extend(self.show(&state.key, list));
+            events.extend(self.add_window_entries(&state.key, list));
         }
         events.sort_by_key(|(index, _)| *index);
         events
@@ -526,16 +537,21 @@ impl<'a> RelationWalk<'a> {
     }
 
     /// Shows the entries that a list has in the window, and returns the events among them.
-    fn show(&mut self, subject: &EntryKey, list: &EntryKey) -> Events<'a> {
+    fn add_window_entries(&mut self, subject: &EntryKey, list: &EntryKey) -> Events<'a> {
         let indexes = self.reader.read(subject, list, self.window.clone());
         self.result.shown.extend(&indexes);
         self.events(indexes)
     }
 
     /// Reads the links of a state outside the window, unless the depth allows no step.
-    fn outside(&mut self, state: &State, lists: &[&EntryKey], names: &[&str]) -> Events<'a> {
+    fn links_outside_window(
+        &mut self,
+        state: &State,
+        lists: &[&EntryKey],
+        names: &[&str],
+    ) -> Events<'a> {
         let mut events = Vec::new();
-        if self.may_leave(state.distance) {
+        if self.is_below_depth_limit(state.distance) {
             for part in [0..self.window.start, self.window.end..self.horizon] {
                 events.extend(self.links(&state.key, lists, names, &part));
             }
@@ -567,7 +583,7 @@ impl<'a> RelationWalk<'a> {
         events
     }
 
-    fn may_leave(&self, distance: u32) -> bool {
+    fn is_below_depth_limit(&self, distance: u32) -> bool {
         let depth = self.result.query.depth;
         depth == DEPTH_MAX || distance < depth
     }
@@ -590,7 +606,7 @@ impl<'a> RelationWalk<'a> {
         } = &self.result.query;
         let turns_down = visit == Visit::Up && *direction == Direction::Both;
         let is_wanted = kinds.is_empty() || kinds.contains(&to.dimension);
-        if to.value.is_empty() || !is_wanted || !self.may_leave(from.distance) {
+        if to.value.is_empty() || !is_wanted || !self.is_below_depth_limit(from.distance) {
             return;
         }
 
@@ -601,7 +617,7 @@ impl<'a> RelationWalk<'a> {
                 by: EntryIndex(by),
             });
         }
-        self.name(to, from.distance + 1);
+        self.add_node(to, from.distance + 1);
         if visit != Visit::Name {
             self.enqueue(to, visit, from.distance + 1);
         }
@@ -610,7 +626,7 @@ impl<'a> RelationWalk<'a> {
         }
     }
 
-    fn name(&mut self, key: &Key, distance: u32) {
+    fn add_node(&mut self, key: &Key, distance: u32) {
         if self.named.insert(Key::clone(key)) {
             self.result.nodes.push(LineageNode {
                 key: EntryKey::clone(key),
@@ -634,7 +650,7 @@ impl<'a> RelationWalk<'a> {
         }
         *earliest = after;
 
-        if distance == 0 || self.may_leave(distance) {
+        if distance == 0 || self.is_below_depth_limit(distance) {
             self.queue.push_back(State {
                 key: Key::clone(key),
                 visit,

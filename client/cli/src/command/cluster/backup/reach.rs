@@ -9,7 +9,7 @@ use proofline_client::BackupCheck;
 use proofline_proto::{logs, v1};
 use proofline_views::{Connection, describe};
 
-pub(super) struct Reach {
+pub(super) struct BackupExtent {
     /// The index after the last entry of the intact logs.
     pub(super) size: Option<u64>,
     pub(super) last_committed_unix_ns: Option<u64>,
@@ -35,7 +35,7 @@ pub(super) async fn ledger_status(
         .await?)
 }
 
-impl Reach {
+impl BackupExtent {
     pub(super) fn of(
         found: &BackupCheck,
         address: &Address,

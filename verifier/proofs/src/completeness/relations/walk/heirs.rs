@@ -30,7 +30,7 @@ impl<'a> RelationWalk<'a> {
     /// no step. The list `inherited` has them too, but grows with every call.
     pub(super) fn heirs_outside(&mut self, credential: &Key) -> Events<'a> {
         let all_times = 0..self.horizon;
-        if self.window == all_times || !self.may_leave(0) {
+        if self.window == all_times || !self.is_below_depth_limit(0) {
             return Vec::new();
         }
         if !self.follows_all_heirs {
