@@ -10,8 +10,15 @@ export ROCKSDB_STATIC = 1
 
 # Packages, benchmarks and suites under load link a fully optimised RocksDB. Packages and most benchmarks also link jemalloc.
 UNDER_LOAD := faults jepsen jepsen-long kills object-storage succession
-package bench bench-apply bench-compare bench-console bench-core bench-go bench-index $(UNDER_LOAD): ROCKSDB = $(CACHE)/rocksdb/optimised
+bench bench-apply bench-compare bench-console bench-core bench-go bench-index $(UNDER_LOAD): ROCKSDB = $(CACHE)/rocksdb/optimised
 JEMALLOC := --features proofline-node/jemalloc,proofline-relay/jemalloc
+# `make dist` names the one that its own toolchain compiles.
+PACKAGE_ROCKSDB := optimised
+package: ROCKSDB = $(CACHE)/rocksdb/$(PACKAGE_ROCKSDB)
+# jemalloc fails on a kernel with larger pages than it was built for, and those on ARM have up to 64 KiB.
+ifeq ($(shell uname -m),aarch64)
+export JEMALLOC_SYS_WITH_LG_PAGE = 16
+endif
 
 # What `--version` and `status` say. Where there is no git, they name the version alone.
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
@@ -98,6 +105,9 @@ lint-rest: setup #+ lint the copies with planted bugs, and document every crate
 
 deny: #- check the licence and the source of every locked crate
 	deny="$$(PROOFLINE_CACHE=$(CACHE) .ci/rust-tool.sh cargo-deny 0.19.0)" && "$$deny" --locked --workspace --all-features check licenses sources
+
+advisories: #- check every locked crate against the RustSec advisories, which it downloads
+	deny="$$(PROOFLINE_CACHE=$(CACHE) .ci/rust-tool.sh cargo-deny 0.19.0)" && "$$deny" --locked --workspace --all-features check advisories
 
 build-docs: setup
 	cargo build $(PROGRAMS) --bin proofline-docs
@@ -208,11 +218,16 @@ shell-tokens: setup build #+ give those agents' shells tokens for a real kube-ap
 		etcd kubernetes-client=1.34 kubernetes-server=1.34
 	PROOFLINE_TOOLS=$(CACHE)/kubernetes/bin PROOFLINE_CACHE=$(CACHE) client/connect/tests/agents/run.sh $(CARGO_TARGET_DIR)/debug shell_tokens
 
-outside: build-e2e #+ try Proofline against other people's receivers, Prometheus, the audit logs of Kubernetes and Vault, and as Kubernetes pods; needs root and micromamba (SUITES=receivers)
+outside: build-e2e #+ try Proofline against other people's receivers, Prometheus, and the audit logs of Kubernetes and Vault; needs root and micromamba (SUITES=receivers)
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh outside
 	cargo build $(PROGRAMS) --bin proofline-node-planted
-	for suite in $(or $(SUITES),receivers monitoring kubernetes targets); do \
-		PROOFLINE_CACHE=$(CACHE) .ci/outside.sh $(CARGO_TARGET_DIR)/debug $$suite || exit 1; done
+	for suite in $(or $(SUITES),receivers monitoring targets); do \
+		if [ $$suite = kubernetes ]; then $(MAKE) --no-print-directory kubernetes; \
+		else PROOFLINE_CACHE=$(CACHE) .ci/outside.sh $(CARGO_TARGET_DIR)/debug $$suite; fi || exit 1; done
+
+kubernetes: $(if $(IMAGE_FROM),,package) #+ run the chart and the manifests on a kubelet, with the image of `make package`; needs root and micromamba (IMAGE_FROM=DIRECTORY has other packages)
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh kubernetes
+	PROOFLINE_CACHE=$(CACHE) .ci/outside.sh $(or $(IMAGE_FROM),$(PACKAGES)) kubernetes
 
 lint-outside: #- lint the code of those suites without running them
 	@PROOFLINE_CACHE=$(CACHE) .ci/lint-outside.sh
@@ -272,7 +287,7 @@ kills: setup-optimised build #- kill the relay, its agents and nodes for ten min
 	PROOFLINE_KILLS_S=$(or $(KILLS_S),600) cargo test --workspace --test server kills_lose_nothing -- --nocapture
 
 package: ## write a tarball, a Debian package and a container image
-	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh package optimised
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh package $(PACKAGE_ROCKSDB)
 	cargo build --release $(JEMALLOC) $(PROGRAMS)
 	verifier/page/build.sh release
 	cluster/deploy/package/build.sh $(CARGO_TARGET_DIR)/release $(VERSION) $(CARGO_TARGET_DIR)/package
@@ -283,24 +298,47 @@ laptops: #- pack proofline-guard and proofline-verify for Linux, macOS and Windo
 	PROOFLINE_CACHE=$(CACHE) client/connect/cross/build.sh $(CARGO_TARGET_DIR)/cross --release
 	cluster/deploy/package/laptops.sh $(CARGO_TARGET_DIR)/release $(CARGO_TARGET_DIR)/cross $(VERSION) $(CARGO_TARGET_DIR)/package
 
+# Releases have a toolchain of their own, so that they run on older systems than the one that builds them.
+PORTABLE = PROOFLINE_CACHE=$(CACHE) .ci/toolchain.sh $(MAKE) --no-print-directory PACKAGE_ROCKSDB=portable
+PACKAGES = $(CARGO_TARGET_DIR)/package
 DIST = $(CARGO_TARGET_DIR)/dist
-dist: #- build and try the packages, and collect all files of a release with their checksums; needs root and micromamba
-	rm -rf $(DIST) $(CARGO_TARGET_DIR)/package
-	$(MAKE) --no-print-directory package
-	cluster/deploy/package/check.sh $(CARGO_TARGET_DIR)/package
-	$(MAKE) --no-print-directory laptops
-	install -D -m 644 -t $(DIST) $(CARGO_TARGET_DIR)/package/* $(CARGO_TARGET_DIR)/release/proofline-verify.html
+SYMBOLS = cluster/deploy/package/symbols.sh
+
+dist-linux: #- build and try the packages of a release for this processor; needs root and micromamba
+	rm -rf $(DIST) $(PACKAGES)
+	$(PORTABLE) package
+	$(SYMBOLS) $(addprefix $(CARGO_TARGET_DIR)/release/,$(filter proofline%,$(PROGRAMS)))
+	cluster/deploy/package/check.sh $(PACKAGES)
+
+dist: dist-linux #- add the programs for laptops and the libraries, and collect all files with their checksums; needs x86-64 and npm too
+	$(PORTABLE) laptops
+	$(SYMBOLS) $(CARGO_TARGET_DIR)/release/proofline-guard $(CARGO_TARGET_DIR)/release/proofline-verify
+	PROOFLINE_CACHE=$(CACHE) cluster/deploy/package/libraries.sh $(PACKAGES)
+	PROOFLINE_CACHE=$(CACHE) cluster/deploy/package/check-libraries.sh $(PACKAGES) $(VERSION)
+	install -D -m 644 -t $(DIST) $(PACKAGES)/* $(CARGO_TARGET_DIR)/release/proofline-verify.html
+	$(MAKE) --no-print-directory checksums
+
+checksums:
 	cd $(DIST) && sha256sum proofline* > SHA256SUMS
 
-release-notes: #- check a tag against the version, and write its notes from the changelog (TAG=v0.5.0)
+release-tags: #- tag the last commit with its version, for the release and for Go
+	.ci/release-notes.sh $(VERSION) > /dev/null
+	.ci/release-tags.sh $(VERSION)
+
+release-notes: #- check the tags against the version, and write its notes from the changelog (TAG=v0.5.0)
+	@test '$(TAG)' = v$(VERSION) || { echo "release: TAG is '$(TAG)', but Cargo.toml has the version $(VERSION)" >&2; exit 1; }
+	@git tag --points-at HEAD | grep -qxF client/go/v$(VERSION) || \
+		{ echo "release: this commit lacks the tag client/go/v$(VERSION), which Go needs: see \`make release-tags\`" >&2; exit 1; }
 	mkdir -p $(CARGO_TARGET_DIR)
 	.ci/release-notes.sh $(VERSION) > $(CARGO_TARGET_DIR)/release-notes.md
 
-release-draft: release-notes #- upload the files of `make dist` to GitHub as a draft release; needs gh (TAG=v0.5.0)
+release-draft: release-notes checksums #- upload the files of `make dist` to GitHub as a draft release; needs gh (TAG=v0.5.0)
 	gh release create v$(VERSION) --draft --verify-tag --title 'Proofline $(VERSION)' --notes-file $(CARGO_TARGET_DIR)/release-notes.md $(DIST)/*
 
-# For the containers of .github/workflows, whose checkout belongs to another user.
+# For the containers of .github/workflows, whose checkout belongs to another user. A cache's version includes its compressor, so
+# zstd must be there before the cache is restored, and not only when it is saved.
 setup-runner:
+	apt-get update -qq && apt-get install -y -qq --no-install-recommends zstd
 	git config --global --add safe.directory $(CURDIR)
 	git config --global --add safe.directory $(CURDIR)/.git
 	rustup component add clippy rustfmt

@@ -13,11 +13,13 @@
 #   .ci/setup.sh company   also Java, Maven and HAProxy; `other-systems` adds MinGW and Wine
 #   .ci/setup.sh package   also what packages are made with
 #   .ci/setup.sh laptops   also MinGW, but no RocksDB
+#   .ci/setup.sh kubernetes  also what a kubelet and kube-proxy call, but no RocksDB
 #   .ci/setup.sh lintian   also what checks a package against Debian's policy
 #   .ci/setup.sh go        also protoc and jq; Go itself must be installed
 #   .ci/setup.sh outside   also Prometheus and rsyslog
 #
-# A second argument `optimised` asks for the RocksDB of packages, benchmarks and suites under load.
+# A second argument `optimised` asks for the RocksDB of packages, benchmarks and suites under load. `portable` asks for that of
+# releases, under toolchain.sh.
 set -euo pipefail
 
 cache="${PROOFLINE_CACHE:-$HOME/.cache/proofline}"
@@ -37,6 +39,7 @@ case "${1:-}" in
   laptops) packages+=(binutils gcc-mingw-w64-x86-64-win32) ;;
   package) packages+=(binutils buildah desktop-file-utils dpkg-dev mmdebstrap systemd) ;;
   go) packages+=(jq openssl protobuf-compiler) ;;
+  kubernetes) packages+=(iptables libseccomp2) ;;
   lintian) packages+=(lintian) ;;
   outside) packages+=(ca-certificates curl openssl prometheus rsyslog strace) ;;
 esac
@@ -75,7 +78,7 @@ if [[ "${1:-}" =~ ^(wasm|package)$ ]] && ! rustc --print target-libdir --target 
   rustup target add wasm32-unknown-unknown
 fi
 
-[ "${1:-}" != laptops ] || exit 0
+[[ ! "${1:-}" =~ ^(laptops|kubernetes)$ ]] || exit 0
 
 # The version comes from the lockfile: another RocksDB gets another directory.
 version="$(awk '/^name = "librocksdb-sys"$/ { getline; gsub(/[^0-9A-Za-z.+-]/, "", $3); print $3 }' "$here/Cargo.lock")"
@@ -83,7 +86,11 @@ version="$(awk '/^name = "librocksdb-sys"$/ { getline; gsub(/[^0-9A-Za-z.+-]/, "
 # Development uses the optimised one if it is there, and otherwise one that compiles several times faster.
 name="$version"
 kind=optimised
-if [ "${2:-}" != optimised ] && [ ! -f "$cache/rocksdb/$version/lib/librocksdb.a" ]; then
+if [ "${2:-}" = portable ]; then
+  compiler="CXX_$(uname -m)_unknown_linux_gnu"
+  export CXX="${!compiler:?run this under .ci/toolchain.sh}"
+  name="$version-portable"
+elif [ "${2:-}" != optimised ] && [ ! -f "$cache/rocksdb/$version/lib/librocksdb.a" ]; then
   name="$version-dev"
   kind=development
 fi
@@ -102,6 +109,10 @@ if [ ! -f "$rocksdb/lib/librocksdb.a" ]; then
   echo "setup: RocksDB took $(((took + 30) / 60)) min$estimate"
 fi
 
-ln -sfn "$name" "$cache/rocksdb/current"
-[ "$kind" != optimised ] || ln -sfn "$name" "$cache/rocksdb/optimised"
+if [ "${2:-}" = portable ]; then
+  ln -sfn "$name" "$cache/rocksdb/portable"
+else
+  ln -sfn "$name" "$cache/rocksdb/current"
+  [ "$kind" != optimised ] || ln -sfn "$name" "$cache/rocksdb/optimised"
+fi
 echo "setup: ready (RocksDB in $rocksdb)"

@@ -33,6 +33,8 @@ jobs:
         with:
           go-version-file: client/go/go.mod
           cache: false
+      # Before the cache, which needs its zstd.
+      - run: make setup-runner
       - uses: actions/cache@v4
         with:
           # RocksDB, the earlier releases and the tools. The target directory is too large.
@@ -41,7 +43,6 @@ jobs:
             !~/.cache/proofline/target*
           key: ci-${{ hashFiles('Cargo.lock', '.ci/*') }}
           restore-keys: ci-
-      - run: make setup-runner
       - run: .ci/run
         env:
           CARGO_INCREMENTAL: 0
