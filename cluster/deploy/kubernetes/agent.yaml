@@ -154,6 +154,7 @@ spec:
               trap 'exit 0' TERM
               curl --noproxy 127.0.0.1 --silent --show-error --fail-with-body -H "Authorization: Bearer $PROOFLINE_TOKEN" "$PROOFLINE_RELAY/v1/events" \
                 --data '{"events": [{"session": "hello", "model_call": {"provider": "example", "request_model": "small"}}]}'
+              echo
               while true; do sleep 1; done
           workingDir: /
           env:

@@ -99,6 +99,7 @@ spec:
                   app.kubernetes.io/name: relays
       automountServiceAccountToken: false
       enableServiceLinks: false
+      terminationGracePeriodSeconds: 40
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -134,6 +135,10 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           ports:
             - { name: https, containerPort: 7460 }
+          # A relay stops listening at SIGTERM, but proxies and load balancers send it calls for some seconds more.
+          lifecycle:
+            preStop:
+              exec: { command: [sleep, "10"] }
           readinessProbe:
             httpGet:
               scheme: HTTPS

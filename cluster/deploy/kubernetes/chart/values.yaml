@@ -21,6 +21,8 @@ trustPolicy: ""
 
 # Lets new node pods read the backup. Nothing is restored until a registrar admits a node for that.
 restore: false
+# With `restore`, replays only the last log. The nodes serve the others from nodes.sharedLogsClaim.
+restoreLastLog: false
 
 nodes:
   # A new pod only asks to join. Remove a node from the ledger before you lower this.
@@ -35,6 +37,16 @@ nodes:
   files: {}
   # Names of pods that do not start their node when they are next created.
   stopped: []
+  # An existing ReadWriteMany claim, as the shared directory for ended logs.
+  sharedLogsClaim: ""
+  # More names for the certificates of nodes that join, such as that of the Service below.
+  hosts: []
+  # The Service RELEASE-clients, for clients outside the cluster.
+  service:
+    enabled: false
+    type: LoadBalancer
+    annotations: {}
+  # To raise any `storage` later, follow "Grow a volume" in the manual.
   storage: 100Gi
   # No CPU limit: a throttled leader sends its heartbeats late.
   resources:
@@ -44,6 +56,8 @@ nodes:
   env: []
   nodeSelector: {}
   tolerations: []
+  # Every component takes this too. It is merged into the pod template, as `kubectl patch` would.
+  podTemplate: {}
 
 relays:
   enabled: false
@@ -71,6 +85,7 @@ relays:
   env: []
   nodeSelector: {}
   tolerations: []
+  podTemplate: {}
 
 console:
   enabled: false
@@ -92,12 +107,15 @@ console:
   env: []
   nodeSelector: {}
   tolerations: []
+  podTemplate: {}
 
 backup:
   enabled: true
   # s3://BUCKET/PREFIX, with its options.
   address: ""
   schedule: "17 * * * *"
+  # A job is stopped after this time, retries included.
+  deadlineSeconds: 21600
   # A Secret of environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   secret: ""
   # An existing account that has a role, for an address with credentials=platform.
@@ -115,6 +133,7 @@ backup:
   env: []
   nodeSelector: {}
   tolerations: []
+  podTemplate: {}
 
 monitoring:
   # Needs the Prometheus Operator.

@@ -5,8 +5,9 @@ import ssl
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs, urlsplit
 
-HOST = "192.0.2.1"
-URL = f"https://{HOST}"
+from machine import ADDRESS
+
+URL = f"https://{ADDRESS}"
 KEY_ID = "backup-key"
 DISCOVERY = {"issuer": URL} | {name: f"{URL}/{name}" for name in ("jwks_uri", "authorization_endpoint", "token_endpoint")}
 
@@ -52,6 +53,6 @@ def _listing(prefix: str) -> str:
 if __name__ == "__main__":
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain("tls.crt", "tls.key")
-    with ThreadingHTTPServer((HOST, 443), Handler) as server:
+    with ThreadingHTTPServer((ADDRESS, 443), Handler) as server:
         server.socket = tls.wrap_socket(server.socket, server_side=True)
         server.serve_forever()

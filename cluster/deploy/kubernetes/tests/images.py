@@ -1,47 +1,45 @@
-"""Stand-ins for the container images. Like the real one, Proofline's has only the commands of Debian's essential packages."""
+"""The packages under test, and stand-ins for the two images that would come from a registry."""
 
+import hashlib
+import io
+import json
 import os
-import shutil
+import re
 import subprocess
-from dataclasses import dataclass
+import tarfile
 from pathlib import Path
 
-SHARED = ("/lib", "/lib64", "/usr/lib", "/etc/ssl/certs/ca-certificates.crt")
+PAUSE = "registry.example/pause:1"
+AGENT = "curlimages/curl:8.11.1"
+COMMANDS = [f"/usr/bin/{name}" for name in ("sh", "sleep", "find", "curl")]
 
 
-@dataclass(frozen=True)
-class Image:
-    # What is mounted where, in this order.
-    mounts: dict[str, Path]
-    working_directory: str
+def package(pattern: str) -> Path:
+    directory = Path(os.environ["PROOFLINE_PROGRAMS"])
+    found = list(directory.glob(pattern))
+    assert len(found) == 1, f"{directory} must have one {pattern}, but has {len(found)}: empty it, and run `make package`"
+    return found[0]
 
 
-def programs() -> Path:
-    return Path(os.environ["PROOFLINE_PROGRAMS"])
-
-
-def build(directory: Path) -> dict[str, Image]:
-    """Returns the images by their names without a tag."""
-    own = [programs() / name for name in ("proofline", "proofline-node", "proofline-relay")]
-    few = [Path("/usr/bin", name) for name in ("sh", "sleep", "find", "curl", "env", "setpriv")]
-    return {
-        "registry.example/proofline": Image(_mounts(directory / "proofline", _essential(), own), "/var/lib/proofline"),
-        "curlimages/curl": Image(_mounts(directory / "curl", few, []), "/"),
+def stand_ins() -> bytes:
+    """Returns an archive of both images. They have a few commands of the host, with their libraries."""
+    libraries = set(re.findall(r"(/\S+) \(0x", subprocess.check_output(["ldd", *COMMANDS], text=True)))
+    layer = _tar({name.lstrip("/"): Path(name).read_bytes() for name in [*COMMANDS, *libraries]})
+    config = {
+        "os": "linux",
+        "architecture": subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip(),
+        "config": {"Entrypoint": ["sleep", "infinity"], "Env": ["PATH=/usr/bin"]},
+        "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]},
     }
+    manifest = [{"Config": "config.json", "RepoTags": [PAUSE, AGENT], "Layers": ["layer.tar"]}]
+    return _tar({"layer.tar": layer, "config.json": json.dumps(config).encode(), "manifest.json": json.dumps(manifest).encode()})
 
 
-def _essential() -> list[Path]:
-    listed = subprocess.check_output(["dpkg-query", "--show", "--showformat=${Essential} ${Package}\n"], text=True)
-    packages = [line.split()[1] for line in listed.splitlines() if line.startswith("yes ")]
-    files = map(Path, subprocess.check_output(["dpkg-query", "--listfiles", *packages], text=True).splitlines())
-    return [file for file in files if str(file.parent) in ("/bin", "/usr/bin") and file.is_file()]
-
-
-def _mounts(commands: Path, small: list[Path], large: list[Path]) -> dict[str, Path]:
-    commands.mkdir(parents=True)
-    for file in small:
-        shutil.copy(file, commands)
-    for file in large:
-        (commands / file.name).touch()
-    shared = {name: Path(name) for name in SHARED if Path(name).exists()}
-    return {**shared, "/usr/bin": commands, **{f"/usr/bin/{file.name}": file for file in large}}
+def _tar(files: dict[str, bytes]) -> bytes:
+    written = io.BytesIO()
+    with tarfile.open(fileobj=written, mode="w") as archive:
+        for name, content in files.items():
+            member = tarfile.TarInfo(name)
+            member.size, member.mode = len(content), 0o755
+            archive.addfile(member, io.BytesIO(content))
+    return written.getvalue()

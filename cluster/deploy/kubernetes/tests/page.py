@@ -22,7 +22,7 @@ def values(heading: str, page: str) -> Object:
 
 
 def _fenced(heading: str, page: str, language: str) -> list[str]:
-    section = (CHECKOUT / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    section = re.split(r"\n##+ ", re.split(rf"\n##+ {re.escape(heading)}\n", (CHECKOUT / page).read_text())[1])[0]
     return [text for found, text in re.findall(r"```(\w*)\n(.*?)```", section, flags=re.DOTALL) if found == language]
 
 

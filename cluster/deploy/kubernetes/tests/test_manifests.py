@@ -1,4 +1,4 @@
-"""Checks what the imitation of Kubernetes does not act on."""
+"""Checks what a cluster of one machine, without network policies, does not act on."""
 
 import tomllib
 from pathlib import Path

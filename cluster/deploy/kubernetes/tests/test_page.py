@@ -1,9 +1,10 @@
 """Follows cluster/deploy/kubernetes/README.md. The tests share one ledger, and each leaves it with three ready nodes."""
 
 import json
-import subprocess
+import re
 
 import pytest
+from manifests import FILES
 from page import blocks
 
 NODES = [f"ledger/proofline-{n}" for n in (1, 2, 3)]
@@ -16,6 +17,11 @@ def host(ordinal):
 
 @pytest.fixture(scope="module", autouse=True)
 def ledger(cluster, people):
+    for file in FILES:
+        # The cluster has one small machine.
+        text = file.read_text().replace("topologyKey: kubernetes.io/hostname", "topologyKey: none").replace('cpu: "1"', "cpu: 100m")
+        (people.files / file.name).write_text(re.sub(r"(registry.example/proofline):\S+", rf"\1:{cluster.tag}", text))
+
     apply, request, answer = blocks("Start a ledger")
     people.follow(apply)
     for pod in NODES:
@@ -68,10 +74,12 @@ def test_relay_takes_telemetry_at_env_address(people):
     assert in_agent(people, post) == "200"
 
 
-def test_container_sees_only_its_own_signing_keys(cluster):
+def test_container_sees_only_its_own_signing_keys(people):
     def keys(pod, container):
-        find = "find / -ignore_readdir_race ( -path /proc -o -path /usr -o -path /lib ) -prune -o -name *.signing-key.pem -printf %f\\n"
-        found = subprocess.check_output(cluster.pods[pod].containers[container].inside(*find.split()), text=True)
+        namespace, name = pod.split("/")
+        # It may not enter some directories of the image.
+        find = "find / -path /proc -prune -o -name '*.signing-key.pem' -printf '%f\\n' -o -type d ! -readable -prune"
+        found = people.run("alice", f"kubectl -n {namespace} exec {name} -c {container} -- {find}")
         return {name.removesuffix(".signing-key.pem") for name in found.split()}
 
     assert keys(NODES[0], "node") == {"log", "node-1"}
@@ -91,7 +99,7 @@ def test_lost_volume_stays_empty_until_replaced(cluster, people):
     people.follow(lose)
     cluster.until_logged(NODES[2], "join", "replace it under a new node id")
     assert until_cosigned(cluster, people, 2) == ["node-1", "node-2"]
-    assert list(cluster.pods[NODES[2]].containers) == ["join"]
+    assert "waiting" in cluster.status(NODES[2], "node")["state"]
     assert [path.name for path in cluster.claim("ledger", "data-proofline-3").iterdir()] == ["lost+found"]
 
     people.follow(request)
@@ -109,16 +117,24 @@ def test_lost_volume_stays_empty_until_replaced(cluster, people):
     assert "node-4" in (cluster.claim("agents", "relay-billing-0") / "collector/ledger.policy").read_text()
 
 
-def test_node_without_its_data_refuses_to_start(cluster):
-    data = cluster.claim("ledger", "data-proofline-2") / "node/data"
-    cluster.delete("Pod", "ledger", "proofline-2")
-    aside = data.rename(data.with_name("aside"))
-    with pytest.raises(ChildProcessError, match=r"node of proofline-2 ended with 1: .*not initialised"):
-        cluster.until_ready(NODES[1])
-    assert not data.exists()
+def test_node_without_its_data_refuses_to_start(cluster, people):
+    stop, start = blocks("Stop one node")
 
-    cluster.delete("Pod", "ledger", "proofline-2")
-    aside.rename(data)
+    def move(source: str, target: str) -> None:
+        people.follow(stop)
+        cluster.until_logged(NODES[1], "join", "does not start")
+        people.run("alice", f"kubectl -n ledger exec proofline-2 -c join -- mv --no-target-directory {source} {target}")
+
+    move("node/data", "node/aside")
+    cluster.may_crash.add(NODES[1])
+    people.follow(start)
+    ended = cluster.until("the node has ended", lambda: cluster.status(NODES[1], "node").get("lastState", {}).get("terminated"))
+    assert ended["exitCode"] == 1 and "not initialised" in ended["message"]
+    assert not (cluster.claim("ledger", "data-proofline-2") / "node/data").exists()
+
+    move("node/aside", "node/data")
+    cluster.may_crash.clear()
+    people.follow(start)
     cluster.until_ready(*NODES)
 
 
@@ -162,20 +178,14 @@ def test_stopped_node_waits_with_its_volume(cluster, people):
 
 def test_pods_change_addresses_without_loss(cluster, people):
     greeted = greetings(people)
-    late = {"proofline-1": "yes", "proofline-2": "yes"}
-    cluster.apply({"kind": "ConfigMap", "metadata": {"namespace": "ledger", "name": "stopped"}, "data": late})
-    for pod in [AGENT, *NODES]:
-        cluster.delete("Pod", *pod.split("/"))
+    people.run("alice", "kubectl -n ledger create configmap stopped --from-literal=proofline-1=yes --from-literal=proofline-2=yes")
+    people.run("alice", "kubectl -n ledger delete pod --all; kubectl -n agents delete pod billing-0")
 
-    cluster.until_logged(NODES[2], "node", "serving")
-    alone = cluster.pods[NODES[2]]
-    cluster.until("the lone node is live", lambda: alone.probes["node"].passing["livenessProbe"])
-    assert not alone.is_ready()
+    cluster.until("the lone node is live", lambda: cluster.status(NODES[2], "node").get("started"))
     cluster.until_logged(AGENT, "agent", '"ids"')
-    cluster.delete("Pod", "agents", "billing-0")
+    assert not cluster.is_ready(NODES[2])
+    people.run("alice", "kubectl -n agents delete pod billing-0")
 
-    cluster.delete("ConfigMap", "ledger", "stopped")
-    for pod in late:
-        cluster.delete("Pod", "ledger", pod)
+    people.run("alice", "kubectl -n ledger delete configmap stopped; kubectl -n ledger delete pod proofline-1 proofline-2")
     cluster.until_ready(*NODES)
     until_greeted(cluster, people, greeted + 2)

@@ -6,8 +6,8 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
-DEADLINE_S = 120
-POLL_S = 0.1
+DEADLINE_S = 240
+POLL_S = 0.3
 
 
 def until(what: str, condition: Callable[[], T | None]) -> T:

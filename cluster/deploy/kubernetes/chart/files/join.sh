@@ -49,6 +49,7 @@ restore() {
     echo "Replaying $BACKUP."
     # With payloads missing it fails, but still writes a plan. The registrars decide.
     proofline-node recover plan --config "$PROOFLINE_DIR/node.toml" --backup "$BACKUP" --reason restored --out joining/plan \
+      ${LAST_LOG:+--last-log --shared-logs "$SHARED_LOGS"} \
       ${PAYLOAD_KEYS:+--payload-keys "$PAYLOAD_KEYS"} ${PAYLOADS:+--payloads-from "$PAYLOADS"} 2>&1 | tee joining/report
     [ -e joining/plan/order ]
   fi
@@ -104,7 +105,10 @@ if [ "$kind" = node ]; then
   if is_stopped; then echo "waiting: because the value nodes.stopped names this pod"; fi
   while is_stopped; do sleep 1; done
 
-  sed '/^\[outlets\]$/r /etc/proofline/outlets.toml' /etc/proofline/settings.toml "$PROOFLINE_DIR/node.toml" >"$PROOFLINE_DIR/running.toml"
+  {
+    if [ -n "${SHARED_LOGS:-}" ]; then echo "shared_logs = \"$SHARED_LOGS\""; fi
+    sed '/^\[outlets\]$/r /etc/proofline/outlets.toml' /etc/proofline/settings.toml "$PROOFLINE_DIR/node.toml"
+  } >"$PROOFLINE_DIR/running.toml"
 elif [ -s /etc/proofline/ledger.policy ] && ! cmp --silent /etc/proofline/ledger.policy policy-of-values; then
   cat /etc/proofline/ledger.policy >"$PROOFLINE_DIR/ledger.policy"
   sync --file-system .

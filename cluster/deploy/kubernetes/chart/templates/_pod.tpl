@@ -144,6 +144,18 @@ storageClassName: {{ quote . }}
 {{- end }}
 {{- end }}
 
+{{/* The metadata of a StatefulSet. Kubernetes would refuse another size too, but only after Helm has changed the other objects. */}}
+{{- define "proofline.setMetadata" -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .root.Release.Namespace .name }}
+{{- $size := dig "metadata" "annotations" "proofline/storage" .values.storage $set }}
+{{- if ne $size .values.storage }}
+{{- fail (printf "the StatefulSet %s has volumes of %s, and cannot change to %s: follow 'Grow a volume' in docs/operating/install-with-helm.md" .name $size .values.storage) }}
+{{- end }}
+{{- include "proofline.metadata" . }}
+annotations:
+  proofline/storage: {{ quote .values.storage }}
+{{- end }}
+
 {{- define "proofline.disruptionBudget" -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget

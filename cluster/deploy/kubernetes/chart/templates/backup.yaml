@@ -32,56 +32,63 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 4
+      # A job that hangs would block all later ones. `--reuse-values` brings no default for a value that is new.
+      activeDeadlineSeconds: {{ $values.deadlineSeconds | default 21600 | int64 }}
       # The pod of a finished job keeps its claim from being deleted.
       ttlSecondsAfterFinished: 86400
       template:
-        metadata:
-          labels:
-            {{- include "proofline.labels" $component | nindent 12 }}
-        spec:
-          {{- include "proofline.pod" $component | nindent 10 }}
-          restartPolicy: Never
-          {{- with $values.serviceAccount }}
-          serviceAccountName: {{ quote . }}
-          {{- end }}
-          initContainers:
-            - name: join
-              {{- include "proofline.join" $component | nindent 14 }}
-              args: [person, --tenant, "*"]
-          containers:
-            - name: backup
-              {{- include "proofline.container" $component | nindent 14 }}
-              # The concurrency policy does not cover a job that a person has started.
-              command: [flock, lock, proofline, cluster, backup]
-              args:
-                - {{ required "set backup.address, or backup.enabled=false" $values.address | quote }}
-                - --profile=/var/lib/proofline/backup/profile.toml
-                - --purpose=scheduled
-                - --reread={{ int64 $values.rereadMiB }}
-                {{- if $values.payloadKeysClaim }}
-                - --payloads
-                - --keys=/var/lib/proofline-payloads/keys
-                {{- end }}
-                {{- with $values.payloadsAddress }}
-                - {{ print "--payloads-to=" . | quote }}
-                {{- end }}
-              env:
-                {{- include "proofline.env" $component | nindent 16 }}
-              {{- with $values.secret }}
-              envFrom:
-                - secretRef: { name: {{ quote . }} }
-              {{- end }}
-              volumeMounts:
-                {{- include "proofline.mounts" $component | nindent 16 }}
-                {{- if $values.payloadKeysClaim }}
-                - { name: payload-keys, mountPath: /var/lib/proofline-payloads }
-                {{- end }}
-          volumes:
-            {{- include "proofline.volumes" $component | nindent 12 }}
-            - name: data
-              persistentVolumeClaim: { claimName: {{ $component.name }} }
-            {{- with $values.payloadKeysClaim }}
-            - name: payload-keys
-              persistentVolumeClaim: { claimName: {{ quote . }} }
-            {{- end }}
+        {{- include "proofline.podTemplate" (list $component "proofline.backupPod") | nindent 8 }}
+{{- end }}
+
+{{- define "proofline.backupPod" }}
+{{- $values := .values }}
+metadata:
+  labels:
+    {{- include "proofline.labels" . | nindent 4 }}
+spec:
+  {{- include "proofline.pod" . | nindent 2 }}
+  restartPolicy: Never
+  {{- with $values.serviceAccount }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
+  initContainers:
+    - name: join
+      {{- include "proofline.join" . | nindent 6 }}
+      args: [person, --tenant, "*"]
+  containers:
+    - name: backup
+      {{- include "proofline.container" . | nindent 6 }}
+      # The concurrency policy does not cover a job that a person has started.
+      command: [flock, lock, proofline, cluster, backup]
+      args:
+        - {{ required "set backup.address, or backup.enabled=false" $values.address | quote }}
+        - --profile=/var/lib/proofline/backup/profile.toml
+        - --purpose=scheduled
+        - --reread={{ int64 $values.rereadMiB }}
+        {{- if $values.payloadKeysClaim }}
+        - --payloads
+        - --keys=/var/lib/proofline-payloads/keys
+        {{- end }}
+        {{- with $values.payloadsAddress }}
+        - {{ print "--payloads-to=" . | quote }}
+        {{- end }}
+      env:
+        {{- include "proofline.env" . | nindent 8 }}
+      {{- with $values.secret }}
+      envFrom:
+        - secretRef: { name: {{ quote . }} }
+      {{- end }}
+      volumeMounts:
+        {{- include "proofline.mounts" . | nindent 8 }}
+        {{- if $values.payloadKeysClaim }}
+        - { name: payload-keys, mountPath: /var/lib/proofline-payloads }
+        {{- end }}
+  volumes:
+    {{- include "proofline.volumes" . | nindent 4 }}
+    - name: data
+      persistentVolumeClaim: { claimName: {{ .name }} }
+    {{- with $values.payloadKeysClaim }}
+    - name: payload-keys
+      persistentVolumeClaim: { claimName: {{ quote . }} }
+    {{- end }}
 {{- end }}

@@ -33,7 +33,7 @@ spec:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  {{- include "proofline.metadata" $component | nindent 2 }}
+  {{- include "proofline.setMetadata" $component | nindent 2 }}
 spec:
   serviceName: {{ $component.name }}
   # Sessions are kept in memory.
@@ -47,42 +47,47 @@ spec:
       spec:
         {{- include "proofline.claim" $component | nindent 8 }}
   template:
-    metadata:
-      labels:
-        {{- include "proofline.labels" $component | nindent 8 }}
-      annotations:
-        {{- include "proofline.checksum" $component | nindent 8 }}
-    spec:
-      {{- include "proofline.pod" $component | nindent 6 }}
-      initContainers:
-        - name: join
-          {{- include "proofline.join" $component | nindent 10 }}
-          args: [console]
-      containers:
-        - name: console
-          {{- include "proofline.container" $component | nindent 10 }}
-          command: [sh, /etc/proofline/run.sh]
-          env:
-            {{- include "proofline.env" $component | nindent 12 }}
-            - { name: PROOFLINE_PROFILE, value: /var/lib/proofline/console/profile.toml }
-            - { name: PROOFLINE_INDEX_DIR, value: /var/lib/proofline/index }
-          ports:
-            - { name: https, containerPort: 8443 }
-          # It listens once the ledger and the identity provider have answered.
-          readinessProbe:
-            tcpSocket: { port: https }
-            periodSeconds: 5
-          volumeMounts:
-            {{- include "proofline.mounts" $component | nindent 12 }}
-            - { name: tls, mountPath: /etc/proofline-tls, readOnly: true }
-            - { name: secrets, mountPath: /etc/proofline-secrets, readOnly: true }
-            - { name: exports, mountPath: /tmp }
-      volumes:
-        {{- include "proofline.volumes" $component | nindent 8 }}
-        - name: tls
-          secret: { secretName: {{ quote $values.tlsSecret }}, defaultMode: 0440 }
-        - name: secrets
-          secret: { secretName: {{ quote $values.secret }}, defaultMode: 0440 }
-        - name: exports
-          emptyDir: { sizeLimit: 2Gi }
+    {{- include "proofline.podTemplate" (list $component "proofline.consolePod") | nindent 4 }}
+{{- end }}
+
+{{- define "proofline.consolePod" }}
+{{- $values := .values }}
+metadata:
+  labels:
+    {{- include "proofline.labels" . | nindent 4 }}
+  annotations:
+    {{- include "proofline.checksum" . | nindent 4 }}
+spec:
+  {{- include "proofline.pod" . | nindent 2 }}
+  initContainers:
+    - name: join
+      {{- include "proofline.join" . | nindent 6 }}
+      args: [console]
+  containers:
+    - name: console
+      {{- include "proofline.container" . | nindent 6 }}
+      command: [sh, /etc/proofline/run.sh]
+      env:
+        {{- include "proofline.env" . | nindent 8 }}
+        - { name: PROOFLINE_PROFILE, value: /var/lib/proofline/console/profile.toml }
+        - { name: PROOFLINE_INDEX_DIR, value: /var/lib/proofline/index }
+      ports:
+        - { name: https, containerPort: 8443 }
+      # It listens once the ledger and the identity provider have answered.
+      readinessProbe:
+        tcpSocket: { port: https }
+        periodSeconds: 5
+      volumeMounts:
+        {{- include "proofline.mounts" . | nindent 8 }}
+        - { name: tls, mountPath: /etc/proofline-tls, readOnly: true }
+        - { name: secrets, mountPath: /etc/proofline-secrets, readOnly: true }
+        - { name: exports, mountPath: /tmp }
+  volumes:
+    {{- include "proofline.volumes" . | nindent 4 }}
+    - name: tls
+      secret: { secretName: {{ quote $values.tlsSecret }}, defaultMode: 0440 }
+    - name: secrets
+      secret: { secretName: {{ quote $values.secret }}, defaultMode: 0440 }
+    - name: exports
+      emptyDir: { sizeLimit: 2Gi }
 {{- end }}

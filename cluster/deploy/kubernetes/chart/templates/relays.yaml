@@ -76,7 +76,7 @@ spec:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  {{- include "proofline.metadata" $component | nindent 2 }}
+  {{- include "proofline.setMetadata" $component | nindent 2 }}
 spec:
   serviceName: {{ $component.name }}-pods
   replicas: {{ $values.replicas }}
@@ -90,47 +90,58 @@ spec:
       spec:
         {{- include "proofline.claim" $component | nindent 8 }}
   template:
-    metadata:
-      labels:
-        {{- include "proofline.labels" $component | nindent 8 }}
-      annotations:
-        {{- include "proofline.checksum" $component | nindent 8 }}
-    spec:
-      {{- include "proofline.pod" $component | nindent 6 }}
-      {{- include "proofline.spread" $component | nindent 6 }}
-      initContainers:
-        - name: join
-          {{- include "proofline.join" $component | nindent 10 }}
-          args: [collector, --relay, --tenant, {{ quote $tenant }}]
-      containers:
-        - name: relay
-          {{- include "proofline.container" $component | nindent 10 }}
-          command: [sh, /etc/proofline/run.sh, {{ quote $tenant }}]
-          env:
-            {{- include "proofline.env" $component | nindent 12 }}
-          ports:
-            - { name: https, containerPort: 7460 }
-          readinessProbe:
-            httpGet:
-              scheme: HTTPS
-              port: https
-              path: /v1/health
-              httpHeaders: [{ name: Host, value: localhost }]
-            periodSeconds: 5
-            timeoutSeconds: 3
-          volumeMounts:
-            {{- include "proofline.mounts" $component | nindent 12 }}
-            - { name: tls, mountPath: /etc/proofline-tls, readOnly: true }
-            - { name: secrets, mountPath: /etc/proofline-secrets, readOnly: true }
-            - { name: private, mountPath: /run/proofline }
-      volumes:
-        {{- include "proofline.volumes" $component | nindent 8 }}
-        - name: tls
-          secret: { secretName: {{ quote $values.tlsSecret }}, defaultMode: 0440 }
-        - name: secrets
-          secret: { secretName: {{ quote $values.secret }}, defaultMode: 0440 }
-        - name: private
-          emptyDir: { medium: Memory, sizeLimit: 8Mi }
+    {{- include "proofline.podTemplate" (list $component "proofline.relayPod") | nindent 4 }}
 ---
 {{ include "proofline.disruptionBudget" $component }}
+{{- end }}
+
+{{- define "proofline.relayPod" }}
+{{- $values := .values }}
+{{- $tenant := $values.tenant }}
+metadata:
+  labels:
+    {{- include "proofline.labels" . | nindent 4 }}
+  annotations:
+    {{- include "proofline.checksum" . | nindent 4 }}
+spec:
+  {{- include "proofline.pod" . | nindent 2 }}
+  {{- include "proofline.spread" . | nindent 2 }}
+  terminationGracePeriodSeconds: 40
+  initContainers:
+    - name: join
+      {{- include "proofline.join" . | nindent 6 }}
+      args: [collector, --relay, --tenant, {{ quote $tenant }}]
+  containers:
+    - name: relay
+      {{- include "proofline.container" . | nindent 6 }}
+      command: [sh, /etc/proofline/run.sh, {{ quote $tenant }}]
+      env:
+        {{- include "proofline.env" . | nindent 8 }}
+      ports:
+        - { name: https, containerPort: 7460 }
+      # A relay stops listening at SIGTERM, but proxies and load balancers send it calls for some seconds more.
+      lifecycle:
+        preStop:
+          exec: { command: [sleep, "10"] }
+      readinessProbe:
+        httpGet:
+          scheme: HTTPS
+          port: https
+          path: /v1/health
+          httpHeaders: [{ name: Host, value: localhost }]
+        periodSeconds: 5
+        timeoutSeconds: 3
+      volumeMounts:
+        {{- include "proofline.mounts" . | nindent 8 }}
+        - { name: tls, mountPath: /etc/proofline-tls, readOnly: true }
+        - { name: secrets, mountPath: /etc/proofline-secrets, readOnly: true }
+        - { name: private, mountPath: /run/proofline }
+  volumes:
+    {{- include "proofline.volumes" . | nindent 4 }}
+    - name: tls
+      secret: { secretName: {{ quote $values.tlsSecret }}, defaultMode: 0440 }
+    - name: secrets
+      secret: { secretName: {{ quote $values.secret }}, defaultMode: 0440 }
+    - name: private
+      emptyDir: { medium: Memory, sizeLimit: 8Mi }
 {{- end }}
