@@ -79,7 +79,7 @@ git clone --quiet --no-tags "$sources" proofline.git
 
 # The usual cache would remember an earlier commit under this version.
 module=proofline.example/proofline.git/client/go
-GOPRIVATE=proofline.example GOMODCACHE="$work/modules" GOBIN="$work/go" "$go" install -modcacherw "$module@v$version"
+GOPRIVATE=proofline.example GOMODCACHE="$work/modules" GOBIN="$work/go" "$go" install -modcacherw -trimpath "$module@v$version"
 cmp "$sources/LICENSE" "modules/$module@v$version/LICENSE"
 echo '{"id": "call-1", "session": "from-go", "agent": "billing-01", "subject": "00u1", "tool": "refund"}' >calls.jsonl
 go/go ledger/clients/dev.toml calls.jsonl

@@ -116,7 +116,7 @@ class Site:
     def assert_waits_with_new_keys(self, pod, former):
         self.cluster.until_logged(pod, "join", "waiting: for")
         answers = self.run(f"kubectl -n ledger exec {pod.removeprefix('ledger/')} -c join -- ls /etc/proofline-answers").split()
-        assert any(f"{name}.answer" in answers for name in former.values())
+        assert any(file.name in answers for file in self.people.files.glob("founding/*.answer"))
         assert (self.volume(pod) / "joining/name").read_text().strip() not in former.values()
         assert "waiting" in self.cluster.status(pod, "node")["state"] and not (self.volume(pod) / "node/data").exists()
 
@@ -367,9 +367,8 @@ def test_ledger_is_restored_after_all_volumes_are_lost(site, cluster, people, re
 
     logs = int(people.proofline('cluster backup "$BACKUP" --check')["logs"])
 
-    if replayed == "all-logs":
-        site.replay_founding()
-    else:
+    site.replay_founding()
+    if replayed == "last-log":
         site.run("rm confirm.command; helm -n ledger upgrade proofline ./chart --reuse-values --set restoreLastLog=true")
     lost = [key.removeprefix("ledger/") for key in [*NODES, RELAYS[1]]]
     site.run(f"kubectl -n ledger delete pvc --wait=false {' '.join(f'data-{pod}' for pod in lost)}")
@@ -379,6 +378,7 @@ def test_ledger_is_restored_after_all_volumes_are_lost(site, cluster, people, re
 
     prepare, plan, sign, confirm = blocks("Restore")
     assert "payloads are restored" in site.follow(prepare + plan)
+    assert (site.volume(NODES[0]) / "node/data/logs/0").exists() == (replayed == "all-logs")
     site.run("./pods.sh send")
     cluster.until_logged(NODES[0], "join", "two registrars must sign first")
     site.follow(sign)

@@ -7,7 +7,7 @@ from typing import TypeVar
 T = TypeVar("T")
 
 DEADLINE_S = 240
-POLL_S = 0.3
+POLL_S = 0.5
 
 
 def until(what: str, condition: Callable[[], T | None]) -> T:
