@@ -22,7 +22,7 @@ PROOFLINE_RELAY="http://$(cat ledger/relay/address)"
 export PROOFLINE_RELAY PROOFLINE_TOKEN_FILE="$work/ledger/relay/token"
 
 expect_call() { # SESSION
-  proofline --profile ledger/clients/admin.toml log calls --session "$1" | grep refund ||
+  proofline --profile ledger/clients/admin.toml log calls --tenant acme --session "$1" | grep refund ||
     { echo "libraries: the ledger has no call of the session $1" >&2; exit 1; }
 }
 
@@ -77,12 +77,16 @@ CONFIG
 git clone --quiet --no-tags "$sources" proofline.git
 (cd proofline.git && "$sources/.ci/release-tags.sh" "$version" >/dev/null)
 
-# The usual cache would remember an earlier commit under this version.
 module=proofline.example/proofline.git/client/go
-GOPRIVATE=proofline.example GOMODCACHE="$work/modules" GOBIN="$work/go" "$go" install -modcacherw -trimpath "$module@v$version"
+# The usual cache would remember an earlier commit under this version.
+export GOPRIVATE=proofline.example GOMODCACHE="$work/modules"
+mkdir go
+"$go" -C go mod init outside
+"$go" -C go mod edit -require "$module@v$version"
+"$go" -C go build -mod=mod -modcacherw -trimpath -o example "$module"
 cmp "$sources/LICENSE" "modules/$module@v$version/LICENSE"
 echo '{"id": "call-1", "session": "from-go", "agent": "billing-01", "subject": "00u1", "tool": "refund"}' >calls.jsonl
-go/go ledger/clients/dev.toml calls.jsonl
+go/example ledger/clients/dev.toml calls.jsonl
 expect_call from-go
 
 echo "libraries: the wheel, the npm archive and the Go module work"
