@@ -154,8 +154,9 @@ def site(cluster: Cluster, people: People) -> Iterator[Site]:
 def ledger(site, cluster):
     for heading in ("Install", "One machine", "OpenShift", "Adapt the pods", "Share ended logs", "Reach the nodes"):
         site.write_values(page.values(heading, PAGE))
-    # What OpenShift would assign.
-    assigned = {"podTemplate": {"spec": {"securityContext": {"runAsUser": ARBITRARY_USER, "runAsGroup": 0, "fsGroup": ARBITRARY_USER}}}}
+    # The ids that OpenShift would assign. Some storage drivers change the modes of all files at every mount.
+    security = {"runAsUser": ARBITRARY_USER, "runAsGroup": 0, "fsGroup": ARBITRARY_USER, "fsGroupChangePolicy": "Always"}
+    assigned = {"podTemplate": {"spec": {"securityContext": security}}}
     site.write_values(dict.fromkeys(("nodes", "relays", "console", "backup"), assigned))
     # The schedule names a day that hardly comes, so that the tests start every job.
     backup = {"address": BACKUP, "payloadKeysClaim": "payload-keys", "schedule": "0 0 29 2 *"}
@@ -282,8 +283,12 @@ def test_volumes_grow_without_a_restart(site: Site, cluster: Cluster) -> None:
 
     patch, replace = blocks("Grow a volume")
     site.follow(patch)
-    site.write_values({"nodes": {"storage": "200Gi"}, "backup": {"storage": "2Gi"}})
+    size = json.dumps({"spec": {"resources": {"requests": {"storage": "6Gi"}}}})
+    site.run(f"kubectl -n ledger patch pvc data-proofline-relay-0 data-proofline-relay-1 -p '{size}'")
+    site.run("kubectl -n ledger delete statefulset proofline-relay --cascade=orphan")
+    site.write_values({"nodes": {"storage": "200Gi"}, "relays": {"storage": "6Gi"}, "backup": {"storage": "2Gi"}})
     site.follow(replace)
+    site.until_rolled_out()
     cluster.until("the new StatefulSet has the pods", lambda: site.get("statefulset/proofline")["status"].get("readyReplicas") == 3)
 
     for n in (1, 2, 3):

@@ -116,7 +116,7 @@ def test_items_are_replaced_and_deleted() -> None:
 def test_values_for_openshift_leave_no_id() -> None:
     templates = pods(page.values("OpenShift", "docs/operating/install-with-helm.md"))
     contexts = [it["spec"]["securityContext"] for it in templates.values()]
-    assert contexts == [{"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}] * 4
+    assert contexts == [{"runAsNonRoot": True, "fsGroupChangePolicy": "OnRootMismatch", "seccompProfile": {"type": "RuntimeDefault"}}] * 4
     assert "10001" not in json.dumps(templates)
 
 
