@@ -326,6 +326,7 @@ def test_ended_log_moves_to_the_shared_claim(site: Site, cluster: Cluster) -> No
     entries = site.entries("ended")
     site.follow(*page.blocks("A planned change", "docs/operating/end-a-log.md"))
     assert site.is_allowed("successor")
+    site.run("proofline cluster trust-policy --install")
     site.back_up()
 
     def is_shared() -> bool:
