@@ -73,6 +73,16 @@ relays:
   settings: ""
   tenantSettings: ""
   callers: ""
+  # Kubernetes asks the relays before each write of an agent: docs/guides/shell-tokens.md.
+  admissionWebhook:
+    enabled: false
+    # A random secret, by which the relays know the API server.
+    token: ""
+    # The root of `tlsSecret`, in PEM. Its certificate must also name RELEASE-relay.NAMESPACE.svc.
+    caBundle: ""
+    # Begins the name of each user that an access token names.
+    userPrefix: "agent:"
+    annotations: {}
   # More files in /etc/proofline, by name.
   files: {}
   service:

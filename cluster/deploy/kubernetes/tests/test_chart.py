@@ -32,7 +32,7 @@ CERTIFICATES = f"""
 new="openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
 $new -subj /CN=root -keyout ca.key -out ca.crt
 $new -subj /CN=servers -keyout tls.key -out tls.crt -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE \
-  -addext subjectAltName=IP:{ADDRESS},DNS:relay.example.com,DNS:console.example.com
+  -addext subjectAltName=IP:{ADDRESS},DNS:relay.example.com,DNS:console.example.com,DNS:proofline-relay.ledger.svc
 """
 
 
@@ -206,6 +206,16 @@ def test_relays_console_and_backup_work(site, cluster):
     assert company.URL in site.curl(
         "console.example.com", f"{site.get('service/proofline-console')['spec']['clusterIP']}:443", "/sign-in", "-i"
     )
+
+
+def test_admission_webhook_asks_the_relays_about_agents_alone(site: Site, cluster: Cluster) -> None:
+    site.follow(*blocks("Let Kubernetes ask the relays"))
+    site.until_rolled_out()
+
+    create = "kubectl -n ledger create configmap note --dry-run=server --as-group system:masters --as"
+    site.run(f"{create} dana")
+    with pytest.raises(AssertionError, match="denied the request: Proofline: the API server names no token"):
+        site.run(f"{create} agent:billing")
 
 
 def test_every_node_learns_the_backups_size(site, cluster):

@@ -18,6 +18,7 @@ EVERYTHING = [
     "nodes.outletSecret=outlets,nodes.files.roots=text,nodes.nodeSelector.pool=ledger,nodes.tolerations[0].operator=Exists",
     "nodes.sharedLogsClaim=logs,restoreLastLog=true,nodes.hosts={ledger.example.com},nodes.service.enabled=true",
     "relays.enabled=true,relays.tenant=acme,relays.callers=text,relays.service.type=LoadBalancer",
+    f"relays.admissionWebhook.enabled=true,relays.admissionWebhook.token={'a' * 32},relays.admissionWebhook.caBundle=text",
     "console.enabled=true,console.settings=text,monitoring.enabled=true,monitoring.clientsRoot=text,monitoring.labels.team=a",
     "backup.serviceAccount=backup,backup.payloadKeysClaim=keys,backup.payloadsAddress=s3://payloads,backup.env[0].name=TZ",
 ]
@@ -57,6 +58,8 @@ def test_every_option_fits_the_schema(version):
         ("backup.address=", "set backup.address"),
         ("backup.address=/srv/backup", "does not match pattern"),
         ("backup.payloadsAddress=s3://payloads", "needs backup.payloadKeysClaim"),
+        ("relays.admissionWebhook.enabled=true", "needs relays.enabled"),
+        ("relays.admissionWebhook.token=short", "does not match pattern"),
         ("nodes.replica=5", "'replica' not allowed"),
         ("relays.enabled=true", "need relays.tenant"),
         ("monitoring.enabled=true", "needs monitoring.clientsRoot"),

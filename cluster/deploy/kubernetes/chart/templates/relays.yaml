@@ -26,6 +26,9 @@ data:
     [[tenant]]
     id = {{ quote $tenant }}
     profile = "/var/lib/proofline/relay/profile.toml"
+    {{- if ($values.admissionWebhook).enabled }}
+    review_token_sha256 = {{ sha256sum $values.admissionWebhook.token | quote }}
+    {{- end }}
     {{- $values.tenantSettings | nindent 4 }}
 
     {{- required "relays need relays.callers" $values.callers | nindent 4 }}
