@@ -84,7 +84,7 @@ impl AwaitedResult {
     pub(crate) fn mark_received(&mut self) {
         self.if_lost = TreeState::default();
 
-        let by_tree = &mut self.results.lock().by_tree;
+        let by_tree = &mut self.results.0.lock().by_tree;
         if let Some(of_tree) = by_tree.get_mut(&self.tree) {
             of_tree.remove(&self.id);
             if of_tree.is_empty() {
