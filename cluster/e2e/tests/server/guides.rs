@@ -73,7 +73,7 @@ fn mask_numbers(text: &str) -> String {
     masked.into_iter().collect()
 }
 
-fn output_matches(shown: &str, printed: &str) -> bool {
+pub(crate) fn output_matches(shown: &str, printed: &str) -> bool {
     let printed = mask_numbers(printed);
     mask_numbers(shown)
         .split("...")
@@ -197,8 +197,8 @@ macro_rules! guides {
             let pages = fs::read_dir(in_checkout("docs/guides")).unwrap().map(|page| page.unwrap().file_name().into_string().unwrap());
             // A generated page only forwards a link that a release prints.
             let pages = pages.filter(|page| !read(&format!("docs/guides/{page}")).starts_with("<!-- Generated"));
-            // It has no commands. `client/python/tests/frameworks/` runs its code.
-            let pages = pages.filter(|page| page != "guard-a-framework.md");
+            // The suites `frameworks` and `shell-tokens` run the examples of these.
+            let pages = pages.filter(|page| page != "guard-a-framework.md" && page != "shell-tokens.md");
             assert_eq!(pages.collect::<BTreeSet<_>>(), [$(stringify!($name).replace('_', "-") + ".md"),*].into());
         }
     };

@@ -8,7 +8,10 @@ use std::{
 
 use proofline_kit::in_checkout;
 
-use crate::{guides::PRACTICE_HEADING, program::Place};
+use crate::{
+    guides::{PRACTICE_HEADING, output_matches},
+    program::Place,
+};
 
 /// What the reader sees, in this order.
 const SEEN: [&str; 9] = [
@@ -41,9 +44,19 @@ fn commands(page: &str) -> String {
     typed.concat()
 }
 
+fn shown_output(page: &str) -> String {
+    let (steps, _) = page.split_once(PRACTICE_HEADING).unwrap();
+    let blocks = steps.split("```text\n").skip(1);
+    let outputs = Vec::from_iter(blocks.map(|rest| rest.split("```").next().unwrap()));
+
+    assert_eq!(outputs.len(), 8);
+    outputs.join("...\n")
+}
+
 #[test]
 fn the_tour_works_twice_and_in_two_shells() {
-    let commands = commands(&fs::read_to_string(in_checkout("docs/start/tour.md")).unwrap());
+    let page = fs::read_to_string(in_checkout("docs/start/tour.md")).unwrap();
+    let (commands, shown) = (commands(&page), shown_output(&page));
     let launcher = proofline_cluster::Binaries::beside_current()
         .unwrap()
         .path("proofline-cluster");
@@ -54,7 +67,7 @@ fn the_tour_works_twice_and_in_two_shells() {
         let mut pasted = Command::new(shell);
         pasted
             .arg("-c")
-            .arg(commands.repeat(times))
+            .arg(format!("exec 2>&1\n{}", commands.repeat(times)))
             .current_dir(place.root.path())
             .stdin(Stdio::null());
         pasted
@@ -62,22 +75,19 @@ fn the_tour_works_twice_and_in_two_shells() {
             .env("HOME", place.root.path())
             .env("TMPDIR", place.root.path());
         let output = pasted.output().unwrap();
-        let (said, errors) = (
-            String::from_utf8_lossy(&output.stdout),
-            String::from_utf8_lossy(&output.stderr),
-        );
+        let said = String::from_utf8_lossy(&output.stdout);
+        assert!(output_matches(&shown, &said), "{shell}:\n{said}");
+
         let mut rest = said.as_ref();
         for line in SEEN.repeat(times) {
             rest = rest
                 .split_once(line)
-                .unwrap_or_else(|| {
-                    panic!("{shell}: {line:?} is missing, or out of order:\n{said}\n{errors}")
-                })
+                .unwrap_or_else(|| panic!("{shell}: {line:?} is missing, or out of order:\n{said}"))
                 .1;
         }
         assert!(
-            !errors.contains("error:") && !errors.contains("not found"),
-            "{shell}: {errors}"
+            !said.contains("error:") && !said.contains("not found"),
+            "{shell}: {said}"
         );
     }
 }
