@@ -34,7 +34,7 @@ async fn relay(vantage: &'static str) -> (Arc<CallGate>, McpClient, RequestLog) 
             let verdict = if go { "allow" } else { "deny" };
             let why = json!([{ "rule": "no-drop", "severity": "high" }]);
             let id = format!("q-{}", body["tool"].as_str().unwrap_or_default());
-            heard.lock().unwrap().push((path, body));
+            heard.lock().push((path, body));
             json!({ "id": id, "go": go, "verdict": verdict, "message": "", "why": why }).to_string()
         }
     };
@@ -77,7 +77,6 @@ async fn decide(gate: &CallGate, by: &McpClient, message: &Value) -> GateDecisio
 fn at(requests: &RequestLog, path: &str) -> Vec<Value> {
     requests
         .lock()
-        .unwrap()
         .iter()
         .filter(|it| it.0 == path)
         .map(|it| it.1.clone())
@@ -99,7 +98,7 @@ async fn only_tool_calls_are_gated_denials_answered() {
             "{message}"
         );
     }
-    assert!(told.lock().unwrap().is_empty());
+    assert!(told.lock().is_empty());
 
     assert!(
         matches!(decide(&gate, &by, &call(2, "search")).await, GateDecision::Forward(calls, _) if calls.len() == 1)
@@ -305,5 +304,5 @@ async fn calls_are_blocked_without_a_usable_relay() {
             GateDecision::Forward(..)
         ));
     }
-    assert!(told.lock().unwrap().is_empty());
+    assert!(told.lock().is_empty());
 }
