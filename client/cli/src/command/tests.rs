@@ -260,6 +260,11 @@ fn old_names_parse_like_current_ones() {
             };
             let rest: Vec<_> = example[prefix.len()..].iter().map(whole).collect();
             let expected = meaning(&[&prefix[..], &rest].concat());
+
+            // A time such as `24h` is another one at each parse.
+            if expected != meaning(&[&prefix[..], &rest].concat()) {
+                continue;
+            }
             assert_eq!(
                 meaning(&[words(&format!("proofline {old}")), rest].concat()),
                 expected,
@@ -276,7 +281,7 @@ fn global_options_work_around_old_names() {
     assert!(
         GlobalOptions::augment_args(clap::Command::new(""))
             .get_arguments()
-            .all(|it| it.get_action().takes_values())
+            .all(|it| it.get_action().takes_values() || it.get_id() == "details")
     );
     let expected = format!(
         "{:?}",

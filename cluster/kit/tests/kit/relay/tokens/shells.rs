@@ -194,12 +194,12 @@ async fn ticket_goes_only_to_a_guard_that_asks_for_an_allowed_call() {
     // An agent may print its ticket.
     let shown = format!("echo \"$(proofline-guard credential vault)\" {ticket}");
     assert!(site.begin(0, &call("t", "f", &shown)).await.is_some());
-    site.relays[0].delivered().await;
-    let session = site.kit.text(&[
-        "session", "show", "t", "--tenant", "acme", "--output", "json",
-    ]);
-    assert!(session.contains("proofline-guard credential"), "{session}");
-    assert!(!session.contains(ticket.rsplit_once('.').unwrap().1));
+    eventually("its command is stored", async || {
+        let session = site.kit.of_tenant(&["session", "show", "t"]).to_string();
+        assert!(!session.contains(ticket.rsplit_once('.').unwrap().1));
+        session.contains("$(proofline-guard credential vault)")
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
