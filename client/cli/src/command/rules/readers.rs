@@ -54,7 +54,7 @@ pub(super) async fn warn(
     let for_maps = older_clients::warn(&clients, risk, |client| {
         lacks(client, of_maps) && client.roles().any(|role| role == Role::Collector)
     });
-    let risk = "may not parse the rules, and could then not show or explain them";
+    let risk = "may not parse the rules, and could then not show them, or approve calls";
     let for_rules = older_clients::warn(&clients, risk, |client| lacks(client, of_rules));
     for_maps || for_rules
 }
