@@ -393,8 +393,9 @@ def test_ledger_is_restored_after_all_volumes_are_lost(site, cluster, people, re
         site.assert_waits_with_new_keys(pod, former)
 
     prepare, plan, sign, confirm = blocks("Restore")
-    assert "payloads are restored" in site.follow(prepare + plan)
-    assert (site.volume(NODES[0]) / "node/data/logs/0").exists() == (replayed == "all-logs")
+    report = site.follow(prepare + plan)
+    assert "payloads are restored" in report
+    assert ("NOT REPLAYED" in report) == ("serve them from the shared directory" in report) == (replayed == "last-log")
     site.run("./pods.sh send")
     cluster.until_logged(NODES[0], "join", "two registrars must sign first")
     site.follow(sign)
