@@ -247,18 +247,19 @@ def test_monitor_leads_to_metrics(site, cluster, people, name, pods):
 
 
 def test_client_outside_reaches_the_nodes(site: Site, cluster: Cluster, people: People) -> None:
-    # What a cloud's controller would report.
-    status = {"loadBalancer": {"ingress": [{"ip": BALANCER}]}}
-    cluster.api.patch("/api/v1/namespaces/ledger/services/proofline-clients/status", {"status": status})
-
     [endpoints] = re.findall(r"`(endpoints = .*?)`", (page.CHECKOUT / PAGE).read_text())
     assert OUTSIDE_NAME in endpoints
     site.run(f"cp -r ~/.config/proofline outside; sed -i 's|^endpoints = .*|{endpoints}|' outside/profile.toml")
     assert site.is_allowed("seen-outside")
-    shown = cluster.until(
-        "the Service answers", lambda: people.proofline("--profile outside/profile.toml session show seen-outside --tenant acme")
-    )
-    assert [entry["core"] for entry in shown["entries"]] == site.entries("seen-outside")
+    entries = site.entries("seen-outside")
+    show = "session show seen-outside --tenant acme --profile outside/profile.toml --timeout 5"
+    assert not people.proofline(show), "the client has another way to the nodes"
+
+    # What a cloud's controller would report.
+    status = {"loadBalancer": {"ingress": [{"ip": BALANCER}]}}
+    cluster.api.patch("/api/v1/namespaces/ledger/services/proofline-clients/status", {"status": status})
+    shown = cluster.until("the Service answers", lambda: people.proofline(show))
+    assert [entry["core"] for entry in shown["entries"]] == entries
 
 
 def test_rollout_of_relays_refuses_no_call(site: Site, cluster: Cluster, people: People) -> None:
