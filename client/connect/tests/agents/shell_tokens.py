@@ -43,7 +43,7 @@ def setUpModule() -> None:
     (HOME / ".profile").write_text(f"PATH={os.environ['PATH']}")
     (PROJECT / "report.sh").write_text(READ)
     (PROJECT / "tidy.sh").write_text("kubectl delete configmap prices")
-    (PROJECT / "hold.sh").write_text('proofline-guard credential k8s > held\nuntil test -e finished; do sleep 0.2; done\n')
+    (PROJECT / "hold.sh").write_text("proofline-guard credential k8s > held\nuntil test -e finished; do sleep 0.2; done\n")
 
     lab = Lab([type(it).__name__ for it in AGENTS])
     os.environ["KUBECONFIG"] = str(LAB / "kubeconfig")
@@ -142,7 +142,7 @@ class ShellTokens(unittest.TestCase):
             file.unlink()
         shell = agent.shell
         turns: list[Turn] = [
-            shell(f"{READ} 2>&1 | sed \"s/^/it's /\" > pipeline.out"),
+            shell(f'{READ} 2>&1 | sed "s/^/it\'s /" > pipeline.out'),
             shell("sh report.sh > script.out 2>&1"),
             shell("sh tidy.sh > hidden.out 2>&1"),
             *approved(shell(f"kubectl label --overwrite configmap prices by={type(agent).__name__} > approved.out 2>&1")),
