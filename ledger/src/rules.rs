@@ -12,6 +12,7 @@ mod check;
 mod exception;
 mod fault;
 mod guard;
+mod input;
 mod literals;
 mod rewrite;
 mod statement;
@@ -32,6 +33,7 @@ use check::CheckedPolicy;
 use exception::Exception;
 pub use fault::{RuleFault, RuleProblem};
 use guard::Guard;
+pub(crate) use input::RuleInput;
 pub use literals::ImpossibleLiteral;
 
 use crate::crypto::hash::{Hash, rule_set_digest};
@@ -357,7 +359,7 @@ impl RuleSet {
     pub fn denies_everything(&self) -> bool {
         on_deep_stack(|| {
             ACTIONS.iter().all(|(action, _)| {
-                self.fired(&unremarkable(action))
+                self.fired((&unremarkable(action)).into())
                     .iter()
                     .any(FiredRule::denies)
             })
@@ -365,40 +367,45 @@ impl RuleSet {
     }
 
     /// Returns the ids of the rules that fire on these facts, whatever their consequence. No
-    /// exception counts as expired.
+    /// exception counts as expired, and the workload and the model count as absent.
     #[must_use]
     pub fn evaluate(&self, facts: &v1::Facts) -> BTreeSet<String> {
-        self.evaluate_at(facts, UnixNanos(0))
+        self.evaluate_at(facts, None, UnixNanos(0)).0
     }
 
-    /// As [`Self::evaluate`], for an event that is committed at a time.
+    /// As [`Self::evaluate`] and [`Self::denies`], for an event that is committed at a time. Only
+    /// the event tells a rule its workload and its model.
     #[doc(hidden)]
     #[must_use]
-    pub fn evaluate_at(&self, facts: &v1::Facts, now: UnixNanos) -> BTreeSet<String> {
+    pub fn evaluate_at(
+        &self,
+        facts: &v1::Facts,
+        event: Option<&v1::Event>,
+        now: UnixNanos,
+    ) -> (BTreeSet<String>, bool) {
         on_deep_stack(|| {
-            self.fired_at(facts, now)
-                .iter()
-                .map(|fired| fired.rule.id.clone())
-                .collect()
+            let fired = self.fired_at(RuleInput { facts, event }, now);
+            let ids = fired.iter().map(|fired| fired.rule.id.clone()).collect();
+            (ids, fired.iter().any(FiredRule::denies))
         })
     }
 
     /// Returns whether a rule denies an event with these facts.
     #[must_use]
     pub fn denies(&self, facts: &v1::Facts) -> bool {
-        on_deep_stack(|| self.fired(facts).iter().any(FiredRule::denies))
+        self.evaluate_at(facts, None, UnixNanos(0)).1
     }
 
     /// Evaluates the rules for the facts' action, and returns those that fire, sorted by id.
-    pub(crate) fn fired(&self, facts: &v1::Facts) -> Vec<FiredRule<'_>> {
-        let Some(action_rules) = self.by_action.get(facts.action.as_str()) else {
+    pub(crate) fn fired(&self, input: RuleInput<'_>) -> Vec<FiredRule<'_>> {
+        let Some(action_rules) = self.by_action.get(input.facts.action.as_str()) else {
             return Vec::new();
         };
 
         let mut fired: BTreeMap<&str, FiredRule<'_>> = BTreeMap::new();
         for candidate in self.of_action(action_rules) {
-            if candidate.guard.may_match(facts)
-                && let Some(because) = self.evaluate_rule(&action_rules.uid, candidate, facts)
+            if candidate.guard.may_match(input)
+                && let Some(because) = self.evaluate_rule(&action_rules.uid, candidate, input)
                 && let Some(rule) = self.rules.get(&candidate.id)
             {
                 fired.insert(&rule.id, FiredRule { rule, because });
@@ -413,10 +420,10 @@ impl RuleSet {
         &self,
         action: &EntityUid,
         candidate: &Candidate,
-        facts: &v1::Facts,
+        input: RuleInput<'_>,
     ) -> Option<FireReason> {
         // Building the request cannot fail for any facts. If it did, that would be a rule error.
-        let Some(request) = self.request(action, candidate, facts) else {
+        let Some(request) = self.request(action, candidate, input) else {
             return Some(FireReason::Erred);
         };
 
@@ -434,21 +441,21 @@ impl RuleSet {
         &self,
         action: &EntityUid,
         candidate: &Candidate,
-        facts: &v1::Facts,
+        input: RuleInput<'_>,
     ) -> Option<Request> {
         let present = candidate.attributes.iter().filter(|attribute| {
-            attribute.is_present(facts) || (attribute.is_of_person() && !candidate.tests_person)
+            attribute.is_present(input) || (attribute.is_of_person() && !candidate.tests_person)
         });
         let context = Context::from_pairs(
-            present.map(|attribute| (attribute.name.to_owned(), attribute.value(facts))),
+            present.map(|attribute| (attribute.name.to_owned(), attribute.value(input))),
         )
         .ok()?;
 
         let named = |kind: &EntityTypeName, id: &str| {
             EntityUid::from_type_name_and_id(kind.clone(), EntityId::new(id))
         };
-        let agent = named(&self.agent, &facts.agent);
-        let session = named(&self.session, &facts.session);
+        let agent = named(&self.agent, &input.facts.agent);
+        let session = named(&self.session, &input.facts.session);
 
         // No schema is needed: the attributes are the schema's, minus those that the rule does not
         // read.

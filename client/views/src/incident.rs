@@ -61,6 +61,8 @@ pub struct IncidentScope {
     pub period: String,
     /// The containment whose release ends the period. Null while one is in force, or if an end was given.
     pub ends_with_release_of: Option<Decimal>,
+    /// The incident has halted the tenant. The figures leave that out, so they are lower bounds.
+    pub has_halt: bool,
     /// What targets recorded of it. Absent if no collector reports for a target.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub targets: Option<TargetReport>,
@@ -109,7 +111,11 @@ pub async fn scope(
     let all = containment::list(tenant, Listing::All, connection).await?;
     let subjects = incidents
         .containments_of(id, &all.containments)
-        .filter_map(Containment::subject);
+        .flat_map(|containment| &containment.targets);
+    let subjects = Vec::from_iter(subjects);
+    let has_halt = subjects
+        .iter()
+        .any(|it| it.kind() == v1::TargetKind::Tenant);
     let Some(mut query) = proofline_verifier::internal::walk_of_subjects(subjects) else {
         anyhow::bail!(
             "incident {id:?} of this tenant has no containment of a session, agent, credential or \
@@ -166,6 +172,7 @@ pub async fn scope(
         radius,
         period,
         ends_with_release_of,
+        has_halt,
         targets,
         not_proven,
     }))

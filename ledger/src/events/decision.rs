@@ -28,7 +28,7 @@ use crate::index::entry_kinds::{RAN_DESPITE_BLOCK, is_ran_despite_block};
 use crate::limits::{APPROVAL_WAITS_NS, FACTS_KEPT_BYTES_MAX, FINDINGS_MAX, OBSERVED_GAP_MAX_NS};
 use crate::model::event::{age_ns, is_self_test, is_target_report, is_unasked};
 use crate::model::target;
-use crate::rules::{Approver, Consequence, FireReason, FiredRule, Mode, Rule, RuleSet};
+use crate::rules::{Approver, Consequence, FireReason, FiredRule, Mode, Rule, RuleInput, RuleSet};
 use crate::state::Ledger;
 use crate::storage::key;
 use crate::storage::row::AgentRow;
@@ -118,7 +118,7 @@ pub(crate) fn decide(
             && first.is_none_or(|first| first.decision.is_none());
         let scope = observed
             .covering_approval
-            .filter(|_| is_newly_allowed && needs_scope(ledger, &observed.facts));
+            .filter(|_| is_newly_allowed && needs_scope(ledger, observed));
         relations.approval_index = scope.unwrap_or(builder.approval_index);
         relations.by_scope = scope.is_some();
         relations.lifts_hold =
@@ -143,11 +143,15 @@ pub(crate) fn decide(
 }
 
 /// Returns whether the rules would stop a call if no scope covered it.
-fn needs_scope(ledger: &Ledger, facts: &v1::Facts) -> bool {
+fn needs_scope(ledger: &Ledger, observed: &Observation<'_>) -> bool {
     let uncovered = v1::Facts {
         approval_covers: Some(false),
         scope_covers: Some(false),
-        ..facts.clone()
+        ..(*observed.facts).clone()
+    };
+    let input = RuleInput {
+        facts: &uncovered,
+        event: Some(observed.event),
     };
     let stops = |fired: &FiredRule<'_>| {
         fired.rule.mode == Mode::Enforce && fired.consequence() != Consequence::Alert
@@ -155,7 +159,7 @@ fn needs_scope(ledger: &Ledger, facts: &v1::Facts) -> bool {
     ledger
         .rules
         .as_ref()
-        .is_some_and(|rules| rules.fired(&uncovered).iter().any(stops))
+        .is_some_and(|rules| rules.fired(input).iter().any(stops))
 }
 
 /// The verdict and the findings so far.
@@ -325,9 +329,14 @@ impl DecisionBuilder<'_> {
             return Ok(None);
         };
 
+        let input = RuleInput {
+            facts: &observed.facts,
+            event: Some(observed.event),
+        };
+
         // The matches own their rules, because a containment needs the ledger mutably.
         let matches: Vec<RuleMatch> = rules
-            .fired_at(&observed.facts, ledger.log.now())
+            .fired_at(input, ledger.log.now())
             .iter()
             .map(RuleMatch::of)
             .filter(is_relevant)

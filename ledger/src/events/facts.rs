@@ -75,7 +75,7 @@ use crate::storage::writes::{RowHandle, WriteSet};
 #[derive(Debug)]
 pub(crate) struct Observation<'a> {
     pub(crate) facts: Box<v1::Facts>,
-    event: &'a v1::Event,
+    pub(crate) event: &'a v1::Event,
     pub(crate) inherited: InheritedContext,
     session: Option<SessionState>,
     agent: Option<TrackedRow<AgentCounts>>,
@@ -181,9 +181,6 @@ pub(crate) fn observe<'a>(
     if Feature::PersonFacts.is_in(version) {
         let bound = slot.and_then(|slot| ledger.sessions.at(slot)?.initiator());
         event_fields::fill_person(&mut facts, event, bound);
-    }
-    if Feature::WorkloadFacts.is_in(version) {
-        event_fields::fill_workload(&mut facts, event);
     }
 
     // 3. The rows of its session and agent.

@@ -39,9 +39,9 @@ pub struct Simulation<'a, S = MapStore> {
     comparison: RuleComparison<'a>,
     replay: Replay<S>,
     window: std::ops::Range<u64>,
-    /// The recorded findings of events in the window, held until their batch is complete and their
+    /// The entries of events in the window, held until their batch is complete and their
     /// facts are known.
-    found: BTreeMap<EntryIndex, (BTreeSet<String>, UnixNanos)>,
+    found: BTreeMap<EntryIndex, v1::EntryCore>,
 }
 
 impl<'a> Simulation<'a> {
@@ -78,17 +78,16 @@ impl<'a, S: WritableStore> Simulation<'a, S> {
     /// [`Divergence`] at the first entry that the state machine would not have written.
     pub fn push(&mut self, exact: Bytes) -> Result<(), Divergence> {
         if let Some((_, core)) = entry::parse(&exact)
-            && let Some(decision) = &core.decision
+            && core.decision.is_some()
             && self.window.contains(&core.index)
         {
-            let found = (of_rules(decision), UnixNanos(core.committed_unix_ns));
-            self.found.insert(EntryIndex(core.index), found);
+            self.found.insert(EntryIndex(core.index), core);
         }
 
         self.replay.push(exact)?;
         for (index, facts) in self.replay.observed() {
-            if let Some((found, committed)) = self.found.remove(&index) {
-                self.comparison.compare(index, committed, &found, &facts);
+            if let Some(core) = self.found.remove(&index) {
+                self.comparison.compare(&core, &facts);
             }
         }
 
@@ -134,39 +133,40 @@ impl<'a> RuleComparison<'a> {
         decision: &v1::Decision,
         exact_facts: &[u8],
     ) -> bool {
-        self.judge_at(index, UnixNanos(0), decision, exact_facts)
+        let core = v1::EntryCore {
+            index: index.0,
+            decision: Some(decision.clone()),
+            ..Default::default()
+        };
+        self.judge_entry(&core, exact_facts)
     }
 
-    /// As [`Self::judge`], without the exceptions that had expired at the event's commit.
+    /// As [`Self::judge`], with the event's workload and model, and without the exceptions that had
+    /// expired at its commit.
     #[doc(hidden)]
     #[must_use]
-    pub fn judge_at(
-        &mut self,
-        index: EntryIndex,
-        committed: UnixNanos,
-        decision: &v1::Decision,
-        exact_facts: &[u8],
-    ) -> bool {
-        let Ok(facts) = v1::Facts::decode(exact_facts) else {
+    pub fn judge_entry(&mut self, core: &v1::EntryCore, exact_facts: &[u8]) -> bool {
+        let (Ok(facts), Some(decision)) = (v1::Facts::decode(exact_facts), &core.decision) else {
             return false;
         };
         if facts_digest(exact_facts).0[..] != decision.facts_digest {
             return false;
         }
 
-        self.compare(index, committed, &of_rules(decision), &facts);
+        self.compare(core, &facts);
         true
     }
 
-    fn compare(
-        &mut self,
-        index: EntryIndex,
-        committed: UnixNanos,
-        recorded: &BTreeSet<String>,
-        facts: &v1::Facts,
-    ) {
+    fn compare(&mut self, core: &v1::EntryCore, facts: &v1::Facts) {
+        let (index, committed) = (EntryIndex(core.index), UnixNanos(core.committed_unix_ns));
+        let recorded = core.decision.as_ref().map(of_rules).unwrap_or_default();
+        let event = match &core.body {
+            Some(v1::entry_core::Body::Event(recorded)) => recorded.decode_event().ok(),
+            _ => None,
+        };
+
         self.judged += 1;
-        let simulated = self.candidate.evaluate_at(facts, committed);
+        let (simulated, _) = self.candidate.evaluate_at(facts, event.as_ref(), committed);
         for rule in recorded.union(&simulated) {
             let difference = self.differences.entry(rule.clone()).or_default();
             match (recorded.contains(rule), simulated.contains(rule)) {

@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use cedar_policy::RestrictedExpression;
 use proofline_proto::v1::Facts;
 
+use super::input::RuleInput;
 use crate::limits::COUNT_MAX;
 use crate::model::act::{ACTIONS, Intent};
 
@@ -21,6 +22,8 @@ enum Accessor {
     OptionalBool(fn(&Facts) -> Option<bool>),
     OptionalLong(fn(&Facts) -> Option<u64>),
     OptionalText(fn(&Facts) -> Option<&str>),
+    /// A text of the event. An empty one is absent.
+    EventText(fn(RuleInput<'_>) -> Option<&str>),
 }
 
 /// An attribute's value for some facts.
@@ -49,7 +52,8 @@ impl Attribute {
     /// Reads the attribute. One that is absent reads as zero: validation ensures that no rule looks
     /// at it.
     #[inline]
-    pub(super) fn read<'a>(&self, facts: &'a Facts) -> AttributeValue<'a> {
+    pub(super) fn read<'a>(&self, input: RuleInput<'a>) -> AttributeValue<'a> {
+        let facts = input.facts;
         match self.read {
             Accessor::Bool(read) => AttributeValue::Bool(read(facts)),
             Accessor::Long(read) => {
@@ -58,6 +62,7 @@ impl Attribute {
             Accessor::Text(read) => AttributeValue::Text(read(facts)),
             Accessor::Set(read) => AttributeValue::Set(read(facts)),
             Accessor::OptionalText(read) => AttributeValue::Text(read(facts).unwrap_or("")),
+            Accessor::EventText(read) => AttributeValue::Text(read(input).unwrap_or("")),
             Accessor::OptionalBool(read) => AttributeValue::Bool(read(facts).unwrap_or(false)),
             Accessor::OptionalLong(read) => AttributeValue::Long(
                 i64::try_from(read(facts).unwrap_or(0).min(COUNT_MAX)).unwrap_or(i64::MAX),
@@ -66,18 +71,20 @@ impl Attribute {
     }
 
     /// Returns what `context has NAME` is for these facts.
-    pub(super) fn is_present(&self, facts: &Facts) -> bool {
+    pub(super) fn is_present(&self, input: RuleInput<'_>) -> bool {
+        let facts = input.facts;
         match self.read {
             _ if self.is_of_person() => !facts.person.is_empty(),
             Accessor::Bool(_) | Accessor::Long(_) | Accessor::Text(_) | Accessor::Set(_) => true,
             Accessor::OptionalBool(read) => read(facts).is_some(),
             Accessor::OptionalLong(read) => read(facts).is_some(),
             Accessor::OptionalText(read) => read(facts).is_some(),
+            Accessor::EventText(read) => read(input).is_some_and(|text| !text.is_empty()),
         }
     }
 
     fn is_optional(&self) -> bool {
-        !self.is_of_person() && !self.is_present(&Facts::default())
+        !self.is_of_person() && !self.is_present((&Facts::default()).into())
     }
 
     /// Rules may read these without a test. Yet `has` is false without a person, as it was for
@@ -87,8 +94,8 @@ impl Attribute {
     }
 
     /// Reads the attribute as a value of the rule language.
-    pub(super) fn value(&self, facts: &Facts) -> RestrictedExpression {
-        match self.read(facts) {
+    pub(super) fn value(&self, input: RuleInput<'_>) -> RestrictedExpression {
+        match self.read(input) {
             AttributeValue::Bool(flag) => RestrictedExpression::new_bool(flag),
             AttributeValue::Long(number) => RestrictedExpression::new_long(number),
             AttributeValue::Text(text) => RestrictedExpression::new_string(text.to_owned()),
@@ -104,7 +111,7 @@ impl Attribute {
         match self.read {
             Accessor::Bool(_) | Accessor::OptionalBool(_) => "Bool",
             Accessor::Long(_) | Accessor::OptionalLong(_) => "Long",
-            Accessor::Text(_) | Accessor::OptionalText(_) => "String",
+            Accessor::Text(_) | Accessor::OptionalText(_) | Accessor::EventText(_) => "String",
             Accessor::Set(_) => "Set<String>",
         }
     }
@@ -119,6 +126,7 @@ macro_rules! attributes {
     (@ OptionalBool $name:ident) => { Attribute { name: stringify!($name), read: Accessor::OptionalBool(|facts| facts.$name) } };
     (@ OptionalLong $name:ident) => { Attribute { name: stringify!($name), read: Accessor::OptionalLong(|facts| facts.$name) } };
     (@ OptionalText $name:ident) => { Attribute { name: stringify!($name), read: Accessor::OptionalText(|facts| facts.$name.as_deref()) } };
+    (@ EventText $name:ident) => { Attribute { name: stringify!($name), read: Accessor::EventText(|input| input.$name()) } };
     (@ Text $name:ident) => { Attribute { name: stringify!($name), read: Accessor::Text(|facts| &facts.$name) } };
     (@ Set $name:ident) => { Attribute { name: stringify!($name), read: Accessor::Set(|facts| &facts.$name) } };
 }
@@ -148,7 +156,8 @@ pub(super) const ATTRIBUTES: &[Attribute] = attributes! {
     }
     OptionalBool { approval_covers amount_in_purpose untrusted_target read_free_text history scope_covers unsourced_local }
     OptionalLong { session_denied_recent session_spawned_recent reach_outside_development repeats }
-    OptionalText { effect outline verified_workload verified_instance verified_repository verified_revision reported_model }
+    OptionalText { effect outline }
+    EventText { verified_workload verified_instance verified_repository verified_revision reported_model }
 };
 
 /// The attributes that apply version 4 added.
@@ -176,8 +185,9 @@ pub(crate) static BASE_SCHEMA: LazyLock<String> =
     LazyLock::new(|| schema(before_5().filter(|attribute| !attribute.is_optional())));
 
 fn before_6() -> impl Iterator<Item = &'static Attribute> {
-    let is_new = |name: &str| name.starts_with("verified_") || name == "reported_model";
-    ATTRIBUTES.iter().filter(move |it| !is_new(it.name))
+    ATTRIBUTES
+        .iter()
+        .filter(|it| !matches!(it.read, Accessor::EventText(_)))
 }
 
 fn before_5() -> impl Iterator<Item = &'static Attribute> {

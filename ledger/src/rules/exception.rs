@@ -11,6 +11,7 @@ use proofline_proto::risk::{EXCEPTION_PREFIX, ROUTINE_STEP, Risk, TAG_PREFIX};
 use proofline_proto::{units::DAY_NS, v1};
 
 use super::annotations::{APPROVER, annotation, is_rule_id};
+use super::input::RuleInput;
 use super::{Consequence, FireReason, FiredRule, Mode, Rule, RuleFault, RuleSet};
 use crate::ids::UnixNanos;
 
@@ -159,16 +160,17 @@ impl Rule {
 
 impl RuleSet {
     /// Returns the rules that fire at a time. Exceptions take the place of those that they waive.
-    pub(crate) fn fired_at(&self, facts: &v1::Facts, now: UnixNanos) -> Vec<FiredRule<'_>> {
-        let mut fired = self.fired(facts);
+    pub(crate) fn fired_at(&self, input: RuleInput<'_>, now: UnixNanos) -> Vec<FiredRule<'_>> {
+        let mut fired = self.fired(input);
         if self.exceptions.is_empty() || fired.iter().any(FiredRule::denies) {
             return fired;
         }
-        let Some(exceptions) = self.covering(facts, now) else {
+        let Some(exceptions) = self.covering(input.facts, now) else {
             return fired;
         };
 
-        let remaining = self.fired(&without_risks(facts));
+        let facts = &without_risks(input.facts);
+        let remaining = self.fired(RuleInput { facts, ..input });
         let count = fired.len();
         fired.retain(|it| {
             it.rule.mode == Mode::Observe

@@ -5,10 +5,10 @@
 //! find the conditions false without an error. Operands are evaluated in the engine's order, and
 //! anything unsupported or fallible is left to the engine.
 
-use proofline_proto::v1::Facts;
 use serde_json::Value as Json;
 
 use super::attributes::{ATTRIBUTES, Attribute, AttributeValue};
+use super::input::RuleInput;
 
 /// The supported part of a rule's conditions, as tests with a branch for each result.
 #[derive(Debug)]
@@ -139,12 +139,12 @@ impl Guard {
 
     /// Returns whether the rule may match or fail on these facts.
     #[inline]
-    pub(super) fn may_match(&self, facts: &Facts) -> bool {
+    pub(super) fn may_match(&self, input: RuleInput<'_>) -> bool {
         let mut next = self.first;
         while let Next::Step(at) = next
             && let Some(step) = self.steps.get(at)
         {
-            next = step.test.holds(facts).map_or(Next::Engine, |holds| {
+            next = step.test.holds(input).map_or(Next::Engine, |holds| {
                 if holds { step.if_true } else { step.if_false }
             });
         }
@@ -155,28 +155,28 @@ impl Guard {
 impl Test {
     /// `None` if the engine must decide.
     #[inline]
-    fn holds(&self, facts: &Facts) -> Option<bool> {
+    fn holds(&self, input: RuleInput<'_>) -> Option<bool> {
         match self {
-            Self::Flag(operand) => match operand.value(facts) {
+            Self::Flag(operand) => match operand.value(input) {
                 AttributeValue::Bool(flag) => Some(flag),
                 AttributeValue::Long(_) | AttributeValue::Text(_) | AttributeValue::Set(_) => None,
             },
-            Self::Has(attribute) => Some(attribute.is_present(facts)),
-            Self::Equal(left, right) => match (left.value(facts), right.value(facts)) {
+            Self::Has(attribute) => Some(attribute.is_present(input)),
+            Self::Equal(left, right) => match (left.value(input), right.value(input)) {
                 (AttributeValue::Bool(left), AttributeValue::Bool(right)) => Some(left == right),
                 (AttributeValue::Long(left), AttributeValue::Long(right)) => Some(left == right),
                 (AttributeValue::Text(left), AttributeValue::Text(right)) => Some(left == right),
                 _ => None,
             },
-            Self::Less(left, right) => match (left.value(facts), right.value(facts)) {
+            Self::Less(left, right) => match (left.value(input), right.value(input)) {
                 (AttributeValue::Long(left), AttributeValue::Long(right)) => Some(left < right),
                 _ => None,
             },
-            Self::LessOrEqual(left, right) => match (left.value(facts), right.value(facts)) {
+            Self::LessOrEqual(left, right) => match (left.value(input), right.value(input)) {
                 (AttributeValue::Long(left), AttributeValue::Long(right)) => Some(left <= right),
                 _ => None,
             },
-            Self::Contains(set, member) => match (set.value(facts), member.value(facts)) {
+            Self::Contains(set, member) => match (set.value(input), member.value(input)) {
                 (AttributeValue::Set(set), AttributeValue::Text(member)) => {
                     Some(set.iter().any(|element| element == member))
                 }
@@ -213,9 +213,9 @@ impl Operand {
     }
 
     #[inline]
-    fn value<'a>(&'a self, facts: &'a Facts) -> AttributeValue<'a> {
+    fn value<'a>(&'a self, input: RuleInput<'a>) -> AttributeValue<'a> {
         match self {
-            Self::Fact(attribute) => attribute.read(facts),
+            Self::Fact(attribute) => attribute.read(input),
             Self::Bool(flag) => AttributeValue::Bool(*flag),
             Self::Long(number) => AttributeValue::Long(*number),
             Self::Text(text) => AttributeValue::Text(text),
@@ -237,6 +237,7 @@ fn attribute(operands: &Json) -> Option<&'static Attribute> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::panic)]
 mod tests {
+    use proofline_proto::v1::Facts;
     use std::sync::LazyLock;
 
     use proptest::prelude::*;
@@ -325,8 +326,8 @@ mod tests {
             let facts = Facts { action: name.to_owned(), ..message(&values) };
             for rules in &*RULE_SETS {
                 let Some(of) = rules.by_action.get(name) else { continue };
-                for candidate in rules.of_action(of).filter(|it| !it.guard.may_match(&facts)) {
-                    prop_assert_eq!(rules.evaluate_rule(&of.uid, candidate, &facts), None, "{}", candidate.id);
+                for candidate in rules.of_action(of).filter(|it| !it.guard.may_match((&facts).into())) {
+                    prop_assert_eq!(rules.evaluate_rule(&of.uid, candidate, (&facts).into()), None, "{}", candidate.id);
                 }
             }
         }
@@ -339,7 +340,7 @@ mod tests {
         let of = rules.by_action.get("tool_call").unwrap();
         let asked: Vec<_> = rules
             .of_action(of)
-            .filter(|it| it.guard.may_match(&quiet))
+            .filter(|it| it.guard.may_match((&quiet).into()))
             .map(|it| it.id.as_str())
             .collect();
         assert!(

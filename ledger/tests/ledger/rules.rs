@@ -187,7 +187,8 @@ fn every_fact_is_a_typed_attribute() {
         .lines()
         .filter(|line| line.starts_with("  "))
         .count();
-    assert_eq!(attributes, facts.fields().count());
+    let read_from_the_event = 5;
+    assert_eq!(attributes, facts.fields().count() + read_from_the_event);
 }
 
 #[test]

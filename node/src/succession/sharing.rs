@@ -96,6 +96,9 @@ impl LogMover {
         })?;
         let was_marked = fs::read_to_string(&self.seen).is_ok_and(|it| it == path);
 
+        // Marking it at first sight lets a mount that fails before the first log ends be noticed.
+        let is_marked = is_marked || (!was_marked && self.shared.mark().is_ok());
+
         match (is_marked, was_marked) {
             (false, true) => Err(format!(
                 "the shared directory {path} lacks the file {MARKER}: mount it. If it is lost for \

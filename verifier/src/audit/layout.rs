@@ -59,6 +59,8 @@ differences! {
         CallsTable,
         /// A pack lists the erasures that a hold has deferred.
         ErasureRequests,
+        /// A reach begins at the identities that were contained with a session, too.
+        ReachOfEveryTarget,
         /// A reach ends with its release, and includes what ran despite a block.
         ReachPeriods,
         /// A pack lists the retention, approvers and collectors in force.

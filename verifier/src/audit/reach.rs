@@ -26,7 +26,7 @@ pub(super) struct WalkedReach {
     /// With [`Difference::ReachPeriods`], `allowed` is the total, and `despite_block` a part of it.
     pub(super) reach: Reach,
     pub(super) is_complete: bool,
-    /// Reports that the ledger did not link may be one call or two.
+    /// Reports that the ledger did not link may be one call or two, and no walk covers a halt.
     pub(super) is_lower_bound: bool,
 }
 
@@ -53,8 +53,16 @@ impl Audit {
     ) -> ReachQuery<'a> {
         let containments = Vec::from_iter(containments);
         let released = model::last_release(containments.iter().map(|it| &it.summary));
+        let count = if self.has(Difference::ReachOfEveryTarget) {
+            usize::MAX
+        } else {
+            1
+        };
+        let begun = containments.iter().filter(|it| it.began.is_some());
         ReachQuery {
-            subjects: containments.iter().filter_map(|it| it.subject()).collect(),
+            subjects: begun
+                .flat_map(|it| it.summary.targets.iter().take(count))
+                .collect(),
             released: released
                 .filter(|_| self.has(Difference::ReachPeriods))
                 .and_then(|it| self.containments.get(it.containment_id)),
@@ -89,7 +97,13 @@ impl Audit {
 
             // A walk that failed is incomplete.
             let walk = self.walk(&query, lists);
-            let reach = walk.map_or_else(WalkedReach::default, |walk| self.tally(&walk, lists));
+            let mut reach = walk.map_or_else(WalkedReach::default, |walk| self.tally(&walk, lists));
+
+            let has_halt = query
+                .subjects
+                .iter()
+                .any(|it| it.kind() == v1::TargetKind::Tenant);
+            reach.is_lower_bound |= has_halt && self.has(Difference::ReachOfEveryTarget);
             Some((query.key(), reach))
         });
         self.reaches = walked.collect();

@@ -14,7 +14,7 @@ use crate::rfc3339;
 
 /// The value shown if no connector reported coverage.
 pub(crate) const NO_COVERAGE: &str =
-    "no collector that reports its coverage, so actions may have gone unrecorded";
+    "nobody who says so: what is not here may have happened unseen";
 /// Name of the fact that describes the segment of one log among several.
 pub(crate) const STRETCH: &str = "stretch";
 /// Name of the fact that says which entries were lost.

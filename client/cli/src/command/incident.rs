@@ -226,6 +226,13 @@ async fn scope(
         query_result::blast_radius(&scope.radius),
         not_proven(&scope.not_proven)
     );
+    if scope.has_halt {
+        let note = "incomplete: the incident has halted the tenant, and these figures cover only its \
+                    other containments. `proofline calls` lists every call";
+        let output = CommandOutput::new(text, scope).with_note(note.to_owned());
+        return Ok(output.with_exit(crate::exit::Exit::Undecided));
+    }
+
     let exit = query_result::exit_of(scope.radius.summary.completeness());
     Ok(CommandOutput::new(text, scope).with_exit(exit))
 }

@@ -234,10 +234,7 @@ async fn subjects(
     view.update(|screen| screen.own_containments = ids);
 
     let mut subjects = Vec::new();
-    for target in containments
-        .iter()
-        .filter_map(|containment| containment.subject())
-    {
+    for target in containments.iter().flat_map(|it| &it.targets) {
         if !subjects.contains(target) {
             subjects.push(target.clone());
         }

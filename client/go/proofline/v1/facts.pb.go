@@ -171,14 +171,8 @@ type Facts struct {
 	ScopeCovers             *bool   `protobuf:"varint,180,opt,name=scope_covers,json=scopeCovers,proto3,oneof" json:"scope_covers,omitempty"`                                       // an approver chose a scope that covers this intent: the same person, agent, tool, outline and `ask-first` resources. From apply version 4
 	UnsourcedLocal          *bool   `protobuf:"varint,181,opt,name=unsourced_local,json=unsourcedLocal,proto3,oneof" json:"unsourced_local,omitempty"`                              // each untrusted target came from nowhere, and is a local file or a read that carries no data; absent unless the event has a provenance. From apply version 5
 	Repeats                 *uint64 `protobuf:"varint,182,opt,name=repeats,proto3,oneof" json:"repeats,omitempty"`                                                                  // how many of the session's last 32 calls, with this one, have its tool and arguments. Second reports and attempts that await an approval do not count; absent unless it is an intent with an `action_digest`. From apply version 5
-	// The workload. A `verified_` fact is absent unless the collector says that a verified token gave its value.
-	VerifiedWorkload   *string `protobuf:"bytes,200,opt,name=verified_workload,json=verifiedWorkload,proto3,oneof" json:"verified_workload,omitempty"`       // what runs the agent, such as a service account. From apply version 6
-	VerifiedInstance   *string `protobuf:"bytes,201,opt,name=verified_instance,json=verifiedInstance,proto3,oneof" json:"verified_instance,omitempty"`       // which copy of it, such as a pod. From apply version 6
-	VerifiedRepository *string `protobuf:"bytes,202,opt,name=verified_repository,json=verifiedRepository,proto3,oneof" json:"verified_repository,omitempty"` // the repository that it was deployed from. From apply version 6
-	VerifiedRevision   *string `protobuf:"bytes,203,opt,name=verified_revision,json=verifiedRevision,proto3,oneof" json:"verified_revision,omitempty"`       // its branch, tag or commit. From apply version 6
-	ReportedModel      *string `protobuf:"bytes,204,opt,name=reported_model,json=reportedModel,proto3,oneof" json:"reported_model,omitempty"`                // the model, as the agent itself names it; absent if it names none. From apply version 6
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *Facts) Reset() {
@@ -1072,46 +1066,11 @@ func (x *Facts) GetRepeats() uint64 {
 	return 0
 }
 
-func (x *Facts) GetVerifiedWorkload() string {
-	if x != nil && x.VerifiedWorkload != nil {
-		return *x.VerifiedWorkload
-	}
-	return ""
-}
-
-func (x *Facts) GetVerifiedInstance() string {
-	if x != nil && x.VerifiedInstance != nil {
-		return *x.VerifiedInstance
-	}
-	return ""
-}
-
-func (x *Facts) GetVerifiedRepository() string {
-	if x != nil && x.VerifiedRepository != nil {
-		return *x.VerifiedRepository
-	}
-	return ""
-}
-
-func (x *Facts) GetVerifiedRevision() string {
-	if x != nil && x.VerifiedRevision != nil {
-		return *x.VerifiedRevision
-	}
-	return ""
-}
-
-func (x *Facts) GetReportedModel() string {
-	if x != nil && x.ReportedModel != nil {
-		return *x.ReportedModel
-	}
-	return ""
-}
-
 var File_proofline_v1_facts_proto protoreflect.FileDescriptor
 
 const file_proofline_v1_facts_proto_rawDesc = "" +
 	"\n" +
-	"\x18proofline/v1/facts.proto\x12\fproofline.v1\"\xbb)\n" +
+	"\x18proofline/v1/facts.proto\x12\fproofline.v1\"\xd1&\n" +
 	"\x05Facts\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12\x14\n" +
@@ -1247,12 +1206,7 @@ const file_proofline_v1_facts_proto_rawDesc = "" +
 	"\fscope_covers\x18\xb4\x01 \x01(\bH\n" +
 	"R\vscopeCovers\x88\x01\x01\x12-\n" +
 	"\x0funsourced_local\x18\xb5\x01 \x01(\bH\vR\x0eunsourcedLocal\x88\x01\x01\x12\x1e\n" +
-	"\arepeats\x18\xb6\x01 \x01(\x04H\fR\arepeats\x88\x01\x01\x121\n" +
-	"\x11verified_workload\x18\xc8\x01 \x01(\tH\rR\x10verifiedWorkload\x88\x01\x01\x121\n" +
-	"\x11verified_instance\x18\xc9\x01 \x01(\tH\x0eR\x10verifiedInstance\x88\x01\x01\x125\n" +
-	"\x13verified_repository\x18\xca\x01 \x01(\tH\x0fR\x12verifiedRepository\x88\x01\x01\x121\n" +
-	"\x11verified_revision\x18\xcb\x01 \x01(\tH\x10R\x10verifiedRevision\x88\x01\x01\x12+\n" +
-	"\x0ereported_model\x18\xcc\x01 \x01(\tH\x11R\rreportedModel\x88\x01\x01B\x12\n" +
+	"\arepeats\x18\xb6\x01 \x01(\x04H\fR\arepeats\x88\x01\x01B\x12\n" +
 	"\x10_approval_coversB\x18\n" +
 	"\x16_session_denied_recentB\x19\n" +
 	"\x17_session_spawned_recentB\x1c\n" +
@@ -1268,12 +1222,7 @@ const file_proofline_v1_facts_proto_rawDesc = "" +
 	"\r_scope_coversB\x12\n" +
 	"\x10_unsourced_localB\n" +
 	"\n" +
-	"\b_repeatsB\x14\n" +
-	"\x12_verified_workloadB\x14\n" +
-	"\x12_verified_instanceB\x16\n" +
-	"\x14_verified_repositoryB\x14\n" +
-	"\x12_verified_revisionB\x11\n" +
-	"\x0f_reported_modelB6\n" +
+	"\b_repeatsB6\n" +
 	"\fproofline.v1B\n" +
 	"FactsProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3"
 

@@ -191,20 +191,14 @@ pub async fn simulate_recent(
         for exact in &run.entries {
             let (_, core) = entry::parse(exact).context("an entry cannot be read")?;
             let index = core.index;
-            let Some(decision) = core.decision else {
+            if core.decision.is_none() {
                 continue;
-            };
+            }
 
             match facts.get(&index) {
                 Some(facts) => {
-                    let is_judged = comparison.judge_at(
-                        proofline_ledger::EntryIndex(index),
-                        proofline_ledger::UnixNanos(core.committed_unix_ns),
-                        &decision,
-                        facts,
-                    );
                     ensure!(
-                        is_judged,
+                        comparison.judge_entry(&core, facts),
                         "a node gave other facts than entry {index} has the digest of"
                     );
                     read += 1;

@@ -218,6 +218,7 @@ async fn revocation_is_delivered_and_logged() {
             "initiating_entity": "admin",
             "reason_admin": { "en": format!("reads the payroll (containment 1, entry {change})") },
             "proofline_link": format!("http://127.0.0.1:7470/incident?ledger=proofline.local/agents&tenant=acme&entry={change}"),
+            "subject": { "user": { "format": "iss_sub", "iss": "https://idp.example.com", "sub": "u-1" } },
         });
         let expected = json!({
             "iss": ISSUER, "aud": AUDIENCE, "iat": at, "jti": claims["jti"], "txn": "ctn-000000000001",

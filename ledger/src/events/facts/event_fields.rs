@@ -1,7 +1,7 @@
 //! Facts that follow from the event itself and, for an outcome, from its intent. Nothing here reads
 //! or writes a row.
 
-use proofline_proto::{feature::Feature, relayed::VERIFIED_AGENT, v1};
+use proofline_proto::{feature::Feature, v1};
 use v1::event::Body;
 
 use super::intents::IntentRecord;
@@ -101,25 +101,6 @@ pub(super) fn fill_person(facts: &mut v1::Facts, event: &v1::Event, bound: Optio
     if let Some(person) = named.or(bound) {
         facts.person.push_str(&person.subject);
         facts.person_issuer.push_str(&person.issuer);
-    }
-}
-
-/// Older collectors fill an agent's fields with what anybody types, so only marked ones are verified.
-pub(super) fn fill_workload(facts: &mut v1::Facts, event: &v1::Event) {
-    let attribution = event.attribution.as_ref();
-    let Some(agent) = attribution.and_then(|it| it.agent.as_ref()) else {
-        return;
-    };
-    let given = |text: &String| (!text.is_empty()).then(|| text.clone());
-    facts.reported_model = given(&agent.model_name);
-
-    let marker = event.correlation.as_ref().map(|it| &*it.protocol_version);
-    if facts.person_verified && marker == Some(VERIFIED_AGENT) {
-        let deployment = agent.deployment.as_ref();
-        facts.verified_workload = given(&agent.spiffe_id);
-        facts.verified_instance = given(&agent.instance_id);
-        facts.verified_repository = deployment.and_then(|it| given(&it.repository));
-        facts.verified_revision = deployment.and_then(|it| given(&it.revision));
     }
 }
 

@@ -110,7 +110,7 @@ impl SharedDir {
         }
     }
 
-    fn mark(&self) -> io::Result<()> {
+    pub(crate) fn mark(&self) -> io::Result<()> {
         if self.is_marked()? {
             return Ok(());
         }

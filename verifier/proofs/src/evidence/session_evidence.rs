@@ -225,7 +225,7 @@ fn walk_part(
         CheckName::Entries,
         |session| {
             format!(
-                "{} entries are encoded correctly",
+                "{} entries are canonical",
                 before.members.len() + session.members.len()
             )
         },

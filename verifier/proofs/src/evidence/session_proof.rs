@@ -119,8 +119,10 @@ fn walk(
     let pair = checklist.record(
         CheckName::Entries,
         |pair| {
-            let (entry, last) = (pair.entry.index, pair.last.index);
-            format!("entry {entry} and the session's last, {last}, are encoded correctly")
+            format!(
+                "entries {} and {} are canonical",
+                pair.entry.index, pair.last.index
+            )
         },
         pair,
     )?;

@@ -203,9 +203,10 @@ fn compare(decision_file: &DecisionFile) -> Result<DecisionComparison> {
         .as_deref()
         .context("the proof carries no entry")?;
     let core = v1::EntryCore::of_entry(entry)?;
-    let decision = core
-        .decision
-        .context("the entry is not an event, so it has no decision")?;
+    let (Some(decision), Some(v1::entry_core::Body::Event(recorded))) = (core.decision, core.body)
+    else {
+        anyhow::bail!("the entry is not an event, so it has no decision");
+    };
 
     let exact = hex::decode(&decision_file.facts).context("the facts are not hex")?;
     let rules = RuleSet::parse_activated(&decision_file.rules)
@@ -220,7 +221,8 @@ fn compare(decision_file: &DecisionFile) -> Result<DecisionComparison> {
     }
 
     let facts = v1::Facts::decode(exact.as_slice())?;
-    let again = rules.evaluate_at(&facts, proofline_ledger::UnixNanos(core.committed_unix_ns));
+    let committed = proofline_ledger::UnixNanos(core.committed_unix_ns);
+    let (again, denies) = rules.evaluate_at(&facts, Some(&recorded.decode_event()?), committed);
     let is_from_rules = |finding: &&v1::Finding| finding.kind() != v1::FindingKind::BuiltIn;
     let recorded: BTreeSet<String> = decision
         .findings
@@ -243,7 +245,7 @@ fn compare(decision_file: &DecisionFile) -> Result<DecisionComparison> {
         mistakes
             .push("these facts and rules give other findings than the entry records".to_owned());
     }
-    if rules.denies(&facts) && decision.verdict() != v1::Verdict::Deny {
+    if denies && decision.verdict() != v1::Verdict::Deny {
         mistakes.push("a rule denies the event, but the entry does not".to_owned());
     }
 

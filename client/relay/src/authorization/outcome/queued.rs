@@ -90,9 +90,13 @@ impl OutcomeRecorder {
             self.storage.store.write(writes).await?;
             self.queue.note_queued(&[event]);
         }
-        Ok(self
-            .acknowledge(self.queue.wait_until_delivered(), wait, true)
-            .await)
+
+        let delivery = self.queue.wait_until_delivered();
+        let durability = self.acknowledge(delivery, wait, true).await;
+        match self.queue.progress().rejected(key) {
+            Some(rejection) if durability == Durability::InLog => Err(rejection),
+            _ => Ok(durability),
+        }
     }
 
     /// Records a call that is known only from its report, with its outcome. `id` is the same for every report

@@ -609,6 +609,25 @@ async fn with_identities_names_the_credentials_that_it_leaves_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn scope_covers_contained_identities_and_admits_a_halt() {
+    let mut scene = Scene::on(Kit::start());
+    for (session, credential) in [("stolen", "key"), ("thief", "key"), ("bystander", "other")] {
+        scene.verdict_with(session, "", credential).await;
+    }
+    scene.sign(
+        "rita",
+        "contain revoke stolen --with-identities --incident theft --reason test",
+    );
+
+    let scope = scene.run("incident scope theft --output json");
+    expect(&scope, 0, "thief");
+    assert!(!told(&scope).contains("bystander"), "{}", told(&scope));
+
+    scene.sign("rita", "contain halt --incident theft --reason test");
+    expect(&scene.run("incident scope theft"), 4, "halted the tenant");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn reach_of_a_session_has_its_own_credentials_and_its_children() {
     let mut scene = Scene::on(Kit::start());
     scene.verdict_with("lead", "", "key-1").await;

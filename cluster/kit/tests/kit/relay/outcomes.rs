@@ -218,3 +218,24 @@ async fn stopped_payment_that_ran_has_the_amount_of_its_intent() {
         });
     assert_eq!(paid.collect::<Vec<_>>(), expected);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_outcome_of_a_stopped_call_is_an_error() {
+    let relayed = RelayFixture::without_rules("");
+    let rules = relayed.kit.write("rules.cedar", RULES);
+    relayed.kit.activate(&[&rules]);
+
+    let request = json!({ "id": "a", "session": "s", "tool": "drop", "timeout_ms": 30_000 });
+    let (_, answer) = relayed.call("POST", "/v1/ask", &request).await;
+    assert_eq!(answer["go"], false, "{answer}");
+    relayed
+        .kit
+        .sign("rita", &["session", "seal", "s", "--reason", "over"]);
+
+    let report = json!({ "status": "succeeded" });
+    let (status, answer) = relayed
+        .call("POST", "/v1/ask/a/outcome?wait=1", &report)
+        .await;
+    assert_eq!(status, 422, "{answer}");
+    assert!(answer.to_string().contains("sealed"), "{answer}");
+}
