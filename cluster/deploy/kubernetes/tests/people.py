@@ -62,6 +62,11 @@ class People:
     def run(self, who: str, line: str) -> str:
         return self.finish(self.begin(who, line))
 
+    def delete_pods(self, *keys: str) -> None:
+        """One at a time: `kubectl delete` of several can wait for ever, if a StatefulSet makes a pod again under its name."""
+        for namespace, name in (key.split("/") for key in keys):
+            self.run("alice", f"kubectl -n {namespace} delete pod {name}")
+
     def proofline(self, arguments: str) -> Any:
         """Returns what `proofline` tells Alice, or nothing if it fails."""
         typed = self.begin("alice", f"proofline --output json {arguments}")

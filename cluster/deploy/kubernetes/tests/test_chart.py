@@ -389,7 +389,7 @@ def test_ledger_is_restored_after_all_volumes_are_lost(site, cluster, people, re
         site.run("rm confirm.command; helm -n ledger upgrade proofline ./chart --reuse-values --set restoreLastLog=true")
     lost = [key.removeprefix("ledger/") for key in [*NODES, RELAYS[1]]]
     site.run(f"kubectl -n ledger delete pvc --wait=false {' '.join(f'data-{pod}' for pod in lost)}")
-    site.run(f"kubectl -n ledger delete pod {' '.join(lost)}")
+    people.delete_pods(*NODES, RELAYS[1])
     for pod in NODES:
         site.assert_waits_with_new_keys(pod, former)
 
@@ -420,7 +420,8 @@ def test_released_chart_upgrades_with_its_values(site: Site, cluster: Cluster) -
     site.run(f"mkdir released; git -C {page.CHECKOUT} archive {RELEASED} cluster/deploy | tar --extract --directory released")
     values = f"backup.address=s3://backups,image.tag={cluster.tag},nodes.resources.requests.cpu=10m,nodes.resources.requests.memory=64Mi"
     site.run(f"helm -n old install old released/cluster/deploy/kubernetes/chart --create-namespace --set {values}")
-    site.run("helm -n old upgrade old ./chart --reuse-values; kubectl -n old delete pod --all")
+    site.run("helm -n old upgrade old ./chart --reuse-values")
+    site.people.delete_pods(*(f"old/old-{n}" for n in (1, 2, 3)))
 
     def refusals() -> list[str]:
         conditions = [it for n in (1, 2, 3) for it in cluster.pod(f"old/old-{n}")["status"].get("conditions", [])]

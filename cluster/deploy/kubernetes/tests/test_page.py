@@ -179,13 +179,14 @@ def test_stopped_node_waits_with_its_volume(cluster, people):
 def test_pods_change_addresses_without_loss(cluster, people):
     greeted = greetings(people)
     people.run("alice", "kubectl -n ledger create configmap stopped --from-literal=proofline-1=yes --from-literal=proofline-2=yes")
-    people.run("alice", "kubectl -n ledger delete pod --all; kubectl -n agents delete pod billing-0")
+    people.delete_pods(*NODES, AGENT)
 
     cluster.until("the lone node is live", lambda: cluster.status(NODES[2], "node").get("started"))
     cluster.until_logged(AGENT, "agent", '"ids"')
     assert not cluster.is_ready(NODES[2])
-    people.run("alice", "kubectl -n agents delete pod billing-0")
+    people.delete_pods(AGENT)
 
-    people.run("alice", "kubectl -n ledger delete configmap stopped; kubectl -n ledger delete pod proofline-1 proofline-2")
+    people.run("alice", "kubectl -n ledger delete configmap stopped")
+    people.delete_pods(*NODES[:2])
     cluster.until_ready(*NODES)
     until_greeted(cluster, people, greeted + 2)
