@@ -237,15 +237,14 @@ fn attribute(operands: &Json) -> Option<&'static Attribute> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::panic)]
 mod tests {
-    use proofline_proto::v1::Facts;
     use std::sync::LazyLock;
 
+    use proofline_proto::v1::Facts;
     use proptest::prelude::*;
     use prost::Message as _;
     use prost_reflect::{DescriptorPool, DynamicMessage, Kind, Value};
 
     use super::super::RuleSet;
-    use super::*;
 
     /// Rules that could mislead a guard: errors before and after a false condition, every kind of
     /// operator, and some unsupported ones.
