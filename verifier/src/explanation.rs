@@ -6,7 +6,10 @@ use proofline_proto::v1;
 use thiserror::Error;
 use v1::event::Body;
 
-use crate::model::{call, fold::Calls};
+use crate::model::{
+    call,
+    fold::{Call, Calls, End},
+};
 use crate::{describe, markup};
 
 /// A link of the chain.
@@ -154,7 +157,12 @@ pub fn explain(entries: &[LogEntry], at: EntryIndex) -> Result<Explanation, NotA
         ),
         (
             LinkName::Outcome,
-            outcome.map(|outcome| outcome.found(describe_outcome(outcome.body))),
+            outcome.map(|outcome| {
+                let rest = calls
+                    .attempt_of(outcome.entry.index.0)
+                    .map(|it| other_ends(it, &events));
+                outcome.found(describe_outcome(outcome.body) + &rest.unwrap_or_default())
+            }),
         ),
     ];
     Ok(Explanation { links })
@@ -388,6 +396,30 @@ fn seen_by(events: &[EventEntry<'_>], action: EventEntry<'_>) -> String {
     } else {
         format!(", seen by {}", reports.join(", "))
     }
+}
+
+/// Lists the outcomes of an attempt if there are several, and says if it ran despite a block.
+fn other_ends(attempt: &Call, events: &[EventEntry<'_>]) -> String {
+    let describe = |end: &End| {
+        let event = events.iter().find(|it| it.entry.index.0 == end.index)?;
+        let paid = describe::money(end.amount_minor, &end.currency);
+        let paid = paid.map_or_else(String::new, |it| format!(", {it}"));
+        Some(format!(
+            "; entry {} reports {}{paid}",
+            end.index,
+            describe_outcome(event.body)
+        ))
+    };
+
+    let outcomes = Vec::from_iter(attempt.ends.iter().filter(|it| it.is_outcome()));
+    let mut text = String::new();
+    if outcomes.len() > 1 {
+        text.extend(outcomes.into_iter().filter_map(describe));
+    }
+    if attempt.run_despite_block().is_some() {
+        text.push_str("; it ran despite a block");
+    }
+    text
 }
 
 fn describe_outcome(body: &Body) -> String {

@@ -119,7 +119,15 @@ async fn suggestion(key: &EntryKey, connection: &Connection) -> Option<String> {
         .await
         .ok()?
         .ok()?;
-    nearest(&key.value, known).map(|id| format!("did you mean \"{}\"?", escape(&id)))
+    let is_unknown_agent = key.dimension == Dimension::Agent && !known.contains(&key.value);
+
+    match nearest(&key.value, known) {
+        Some(id) => Some(format!("did you mean \"{}\"?", escape(&id))),
+        None => is_unknown_agent.then(|| {
+            let id = escape(&key.value);
+            format!("`proofline agent list` has no agent with the whole id \"{id}\"")
+        }),
+    }
 }
 
 pub(super) fn is_of_thread(session: &str, thread: &str) -> bool {

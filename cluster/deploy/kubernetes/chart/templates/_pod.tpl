@@ -34,7 +34,7 @@ ledger.policy: {{ .root.Values.trustPolicy | quote }}
 
 {{/* Restarts the pods when a file changes that they read only at their start. */}}
 {{- define "proofline.checksum" -}}
-checksum/settings: {{ list (pick .values "tenant" "hosts" "settings" "tenantSettings" "callers" "files") .root.Values.trustPolicy | toJson | sha256sum }}
+checksum/settings: {{ list (pick .values "tenant" "hosts" "settings" "tenantSettings" "callers" "files" "admissionWebhook") .root.Values.trustPolicy | toJson | sha256sum }}
 {{- end }}
 
 {{- define "proofline.pod" -}}

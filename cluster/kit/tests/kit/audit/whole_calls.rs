@@ -1,7 +1,7 @@
 //! The order in which a call's reporters arrive changes no row, no total and no later verdict. The
 //! ledger's counters, the fold and the table of calls each equal a truth that the test keeps.
 
-use proofline_kit::{Console, Kit, expect, prelude::*};
+use proofline_kit::{Console, Kit, expect, prelude::*, told};
 use proofline_ledger::limits::APPLY_VERSION;
 use proofline_proto::v1::{self, OutcomeStatus, Vantage, Verdict};
 use proofline_testing::quick_or_full;
@@ -271,6 +271,23 @@ async fn session_has_the_calls_of_its_sub_agents() {
         let output = scene.run(&format!("log calls --session {options} --output json"));
         let table: Value = serde_json::from_slice(&output.stdout).unwrap();
         assert_eq!(table["total"], count, "{options}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn review_of_an_action_shows_each_of_its_outcomes() {
+    let mut scene = Scene::on(Kit::start());
+    let intent = scene.intent("s", "read", "db://a");
+    let index = scene.append(&intent).await;
+    for records in [1, 1_000] {
+        scene
+            .append(&scene.outcome(&intent, |it| it.records = records))
+            .await;
+    }
+
+    let review = told(&scene.run(&format!("review action {index}")));
+    for reported in ["reports SUCCEEDED, 1 record", "000 records"] {
+        assert!(review.contains(reported), "{review}");
     }
 }
 

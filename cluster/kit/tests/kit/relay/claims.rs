@@ -498,6 +498,17 @@ async fn only_a_token_verifies_a_workload() {
             .next_back();
         assert_eq!(decision.unwrap().verdict(), verdict, "{number}");
     }
+
+    // Whoever judges an entry again reads the same workload and model from its event.
+    let rules = kit.write("mine.cedar", &rule);
+    for options in [&[][..], &["--recent"]] {
+        let simulated = kit.json(&[&["rules", "simulate", &rules], options].concat());
+        let counts = &simulated["report"]["rules"]["known-workload"];
+        assert!(
+            counts["added"] == "0" && counts["removed"] == "0",
+            "{simulated}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -194,6 +194,22 @@ async fn missing_empty_or_damaged_mount_is_named_and_stops_no_verdict() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn mount_that_fails_before_any_log_has_ended_is_named() {
+    let shelf = Shelf::with("delete_own_copies = true");
+    let shared = shelf.kit.path("shared");
+    let plan = shelf.kit.plan();
+    let seen = plan
+        .config(&plan.nodes[0])
+        .with_file_name(&plan.nodes[0].name)
+        .join("shared-logs");
+    eventually("the node knows the marker", async || seen.exists()).await;
+
+    fs::rename(&shared, shelf.kit.path("away")).unwrap();
+    fs::create_dir(&shared).unwrap();
+    shelf.until_problem("lacks the file").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn hanging_mount_stops_no_verdict_and_no_containment() {
     let mut shelf = Shelf::with_a_moved_log().await;
 
