@@ -285,7 +285,7 @@ async fn review_of_an_action_shows_each_of_its_outcomes() {
             .await;
     }
 
-    let review = told(&scene.run(&format!("review action {index}")));
+    let review = told(&scene.stage.run("admin", &format!("review action {index}")));
     for reported in ["reports SUCCEEDED, 1 record", "000 records"] {
         assert!(review.contains(reported), "{review}");
     }
