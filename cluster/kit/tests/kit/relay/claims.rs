@@ -470,9 +470,13 @@ async fn only_a_token_verifies_a_workload() {
     // A released collector may have every field of a verified event, and not its marker.
     let is_of_pod = |it: &v1::Event| it.session.as_ref().is_some_and(|it| it.session_id == "a");
     let verified = events.into_iter().find(is_of_pod).unwrap();
-    let changes: [(fn(&mut v1::Event), _); 3] = [
+    let changes: [(fn(&mut v1::Event), _); 4] = [
         (|_| (), v1::Verdict::Allow),
         (|it| it.correlation = None, v1::Verdict::Deny),
+        (
+            |it| it.correlation.as_mut().unwrap().protocol_version = "2025-06-18".into(),
+            v1::Verdict::Deny,
+        ),
         (
             |it| it.attribution.as_mut().unwrap().initiator_verified = false,
             v1::Verdict::Deny,
