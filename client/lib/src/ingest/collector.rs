@@ -19,6 +19,7 @@ mod migration;
 mod ownership;
 mod pipeline;
 mod proposals;
+mod rejected_outcomes;
 mod signing;
 mod single_append;
 
@@ -30,6 +31,7 @@ use std::{
 use bytes::Bytes;
 use proofline_proto::v1;
 
+pub(super) use self::rejected_outcomes::RejectedOutcomes;
 use crate::{
     connection::{client::Client, fault::Fault, retry::CallError},
     ingest::{
@@ -113,6 +115,7 @@ pub struct Collector {
     unreported: Vec<(Submission, v1::AppendResponse)>,
     /// Allowed intents whose outcomes a caller in this process is to report.
     permitted: BTreeSet<Submission>,
+    pub(super) rejected_outcomes: RejectedOutcomes,
     migration: Option<LogMigration>,
     logs_checked_at: Option<tokio::time::Instant>,
     lost_sources: usize,
@@ -159,6 +162,7 @@ impl Collector {
             since,
             unreported: Vec::new(),
             permitted: BTreeSet::new(),
+            rejected_outcomes: RejectedOutcomes::default(),
             migration: None,
             logs_checked_at: None,
             lost_sources: 0,

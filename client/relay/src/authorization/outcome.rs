@@ -9,7 +9,7 @@ mod result;
 
 use std::{sync::Arc, time::Duration};
 
-use proofline_client::{Permit, outcome_event};
+use proofline_client::{AppendError, CallError, Permit, outcome_event};
 use proofline_proto::{feature::Feature, v1};
 
 use super::{
@@ -26,7 +26,7 @@ use crate::{
     policy::Policy,
     protocol::{
         request::OutcomeReport,
-        response::{ApiError, Durability, Verdict},
+        response::{ApiError, Durability, ErrorCode, Verdict},
     },
     recording::{event::request_id, queue::EventQueue},
     sessions::{
@@ -160,11 +160,14 @@ impl OutcomeRecorder {
             .iter()
             .any(|it| it.kind() == v1::FindingKind::Approved);
         let delivery = self.requests.outcomes.report(&tree.key, permit, outcome);
-        let delivery = async { matches!(delivery.await, Ok(Ok(()))) };
-        Ok(Some(
-            self.acknowledge(delivery, wait, tree.state.is_partial || was_approved)
-                .await,
-        ))
+        let delivery = async {
+            match delivery.await {
+                Ok(Err(error)) => rejection_of(error).map_or(Ok(false), Err),
+                delivered => Ok(delivered.is_ok()),
+            }
+        };
+        let is_urgent = tree.state.is_partial || was_approved;
+        self.acknowledge(delivery, wait, is_urgent).await.map(Some)
     }
 
     /// Leaves a call open whose command has moved to the background. If another relay allowed it,
@@ -198,21 +201,18 @@ impl OutcomeRecorder {
     /// committed.
     async fn acknowledge(
         &self,
-        delivery: impl Future<Output = bool>,
+        delivery: impl Future<Output = Result<bool, ApiError>>,
         wait: bool,
         is_urgent: bool,
-    ) -> Durability {
+    ) -> Result<Durability, ApiError> {
         if wait {
-            return if delivery.await {
-                Durability::InLog
-            } else {
-                Durability::OnDisk
-            };
-        }
-        if is_urgent && self.queue.is_delivering() {
+            if delivery.await? {
+                return Ok(Durability::InLog);
+            }
+        } else if is_urgent && self.queue.is_delivering() {
             let _ = tokio::time::timeout(COMMIT_TIMEOUT, delivery).await;
         }
-        Durability::OnDisk
+        Ok(Durability::OnDisk)
     }
 
     /// Ends a running call whose outcome another relay has taken.
@@ -352,6 +352,17 @@ impl OutcomeRecorder {
             .iter()
             .all(|status| status.containments.is_empty() && !status.too_wide))
     }
+}
+
+/// Returns the answer to a report that the ledger has rejected. After any other error the lane retries.
+fn rejection_of(error: AppendError) -> Option<ApiError> {
+    let AppendError::Call(CallError::Refused(mut refusal)) = error else {
+        return None;
+    };
+    Some(ApiError {
+        index: Some(refusal.values.remove("rejection_index")?),
+        ..ApiError::new(ErrorCode::Rejected, refusal.message)
+    })
 }
 
 /// A later call under the same id begins only after the earlier one has ended.

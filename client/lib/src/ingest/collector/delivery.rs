@@ -120,6 +120,11 @@ impl Collector {
             .map(|waiting| waiting.purpose.clone());
         self.journal.acknowledged(submission, receipt.clone())?;
 
+        match &purpose {
+            Some(Purpose::Resolve(intent)) => self.rejected_outcomes.note(&[*intent], &receipt),
+            Some(Purpose::Shared(intents)) => self.rejected_outcomes.note(intents, &receipt),
+            _ => (),
+        }
         if purpose == Some(Purpose::Record) {
             if let Some(last) = &mut self.last_acknowledged {
                 *last = SingleAppend::of(batch, &receipt);

@@ -26,7 +26,7 @@ use crate::{
     connection::retry::CallError,
     ingest::{
         append_error::AppendError,
-        collector::{Collector, PendingOutcome},
+        collector::{Collector, PendingOutcome, RejectedOutcomes},
         journal::JournalError,
         proposal::{Proposal, ProposalResult, ProposeError},
     },
@@ -59,6 +59,7 @@ pub(super) struct Lane {
     pub(super) collector: tokio::sync::Mutex<Option<Collector>>,
     /// Outcomes that were reported and are not in the log yet.
     pub(super) waiting_outcomes: AtomicU64,
+    rejected_outcomes: RejectedOutcomes,
     position: usize,
     dispatcher: Arc<Mutex<Dispatcher>>,
 }
@@ -84,6 +85,7 @@ impl Lanes {
 
     pub(super) fn add(&mut self, collector: Collector) -> Arc<Lane> {
         let lane = Arc::new(Lane {
+            rejected_outcomes: collector.rejected_outcomes.clone(),
             collector: tokio::sync::Mutex::new(Some(collector)),
             waiting_outcomes: AtomicU64::new(0),
             position: self.all.len(),

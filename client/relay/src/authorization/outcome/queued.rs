@@ -91,12 +91,12 @@ impl OutcomeRecorder {
             self.queue.note_queued(&[event]);
         }
 
-        let delivery = self.queue.wait_until_delivered();
-        let durability = self.acknowledge(delivery, wait, true).await;
-        match self.queue.progress().rejected(key) {
-            Some(rejection) if durability == Durability::InLog => Err(rejection),
-            _ => Ok(durability),
-        }
+        let delivery = async {
+            let is_delivered = self.queue.wait_until_delivered().await;
+            let rejection = self.queue.progress().rejected(key).filter(|_| is_delivered);
+            rejection.map_or(Ok(is_delivered), Err)
+        };
+        self.acknowledge(delivery, wait, true).await
     }
 
     /// Records a call that is known only from its report, with its outcome. `id` is the same for every report

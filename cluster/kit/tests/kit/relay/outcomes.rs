@@ -220,22 +220,23 @@ async fn stopped_payment_that_ran_has_the_amount_of_its_intent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rejected_outcome_of_a_stopped_call_is_an_error() {
+async fn rejected_outcome_is_an_error() {
     let relayed = RelayFixture::without_rules("");
     let rules = relayed.kit.write("rules.cedar", RULES);
     relayed.kit.activate(&[&rules]);
 
-    let request = json!({ "id": "a", "session": "s", "tool": "drop", "timeout_ms": 30_000 });
-    let (_, answer) = relayed.call("POST", "/v1/ask", &request).await;
-    assert_eq!(answer["go"], false, "{answer}");
-    relayed
-        .kit
-        .sign("rita", &["session", "seal", "s", "--reason", "over"]);
+    for (tool, may_run) in [("drop", false), ("list", true)] {
+        let request = json!({ "id": tool, "session": tool, "tool": tool, "timeout_ms": 30_000 });
+        let (_, answer) = relayed.call("POST", "/v1/ask", &request).await;
+        assert_eq!(answer["go"], may_run, "{answer}");
+        relayed
+            .kit
+            .sign("rita", &["session", "seal", tool, "--reason", "over"]);
 
-    let report = json!({ "status": "succeeded" });
-    let (status, answer) = relayed
-        .call("POST", "/v1/ask/a/outcome?wait=1", &report)
-        .await;
-    assert_eq!(status, 422, "{answer}");
-    assert!(answer.to_string().contains("sealed"), "{answer}");
+        let report = json!({ "status": "succeeded" });
+        let path = format!("/v1/ask/{tool}/outcome?wait=1");
+        let (status, answer) = relayed.call("POST", &path, &report).await;
+        assert_eq!(status, 422, "{answer}");
+        assert!(answer.to_string().contains("sealed"), "{answer}");
+    }
 }

@@ -76,7 +76,9 @@ impl Permit {
     /// waiting.
     ///
     /// # Errors
-    /// [`AppendError`]. Delivery is retried for as long as the proposer is open.
+    /// [`AppendError`]. Delivery is retried for as long as the proposer is open. If the ledger has
+    /// rejected the outcome, as after a seal, the error is a final refusal whose value
+    /// `rejection_index` names that entry.
     pub async fn report(self, outcome: v1::ActionOutcome) -> Result<(), AppendError> {
         self.start_report(outcome).await
     }
@@ -93,7 +95,12 @@ impl Permit {
         let (sender, first_attempt) = oneshot::channel();
         self.lane
             .deliver(&Handle::current(), self.pending(outcome), Some(sender));
-        async { first_attempt.await.unwrap_or(Err(AppendError::NotOpen)) }
+
+        let (rejected, intent) = (self.lane.rejected_outcomes.clone(), self.submission);
+        async move {
+            first_attempt.await.unwrap_or(Err(AppendError::NotOpen))?;
+            rejected.check(intent)
+        }
     }
 
     /// As [`Self::start_report`], and names the outcome for the proposals that must follow it. It is
