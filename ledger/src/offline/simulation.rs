@@ -2,7 +2,8 @@
 //! remove.
 //!
 //! The facts are those of the actual log, although a candidate that contains more would have
-//! changed later events. Each event is evaluated independently.
+//! changed later events. Each event is evaluated independently, except that a further report of a call
+//! takes over the findings of the first, as in the ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +13,9 @@ use prost::{Message as _, bytes::Bytes};
 use crate::crypto::hash::facts_digest;
 use crate::entry;
 use crate::ids::{EntryIndex, UnixNanos};
+use crate::model::event::is_unasked;
 use crate::offline::replay::{Divergence, Replay};
-use crate::rules::RuleSet;
+use crate::rules::{Consequence, RuleSet};
 use crate::storage::store::{MapStore, WritableStore};
 
 /// Example entries kept per rule difference.
@@ -108,6 +110,15 @@ pub struct RuleComparison<'a> {
     candidate: &'a RuleSet,
     differences: BTreeMap<String, RuleDifference>,
     judged: u64,
+    first_reports: BTreeMap<u64, FirstReport>,
+}
+
+/// What the further reports of a call take over from its first.
+#[derive(Debug)]
+struct FirstReport {
+    verdict: v1::Verdict,
+    request_key: Vec<u8>,
+    simulated: BTreeSet<String>,
 }
 
 impl<'a> RuleComparison<'a> {
@@ -121,6 +132,7 @@ impl<'a> RuleComparison<'a> {
                 .map(|rule| (rule.id.clone(), RuleDifference::default()))
                 .collect(),
             judged: 0,
+            first_reports: BTreeMap::new(),
         }
     }
 
@@ -166,7 +178,22 @@ impl<'a> RuleComparison<'a> {
         };
 
         self.judged += 1;
-        let (simulated, _) = self.candidate.evaluate_at(facts, event.as_ref(), committed);
+        let (mut simulated, _) = self.candidate.evaluate_at(facts, event.as_ref(), committed);
+        if let Some((event, decision)) = event.as_ref().zip(core.decision.as_ref())
+            && matches!(event.body, Some(v1::event::Body::ActionIntent(_)))
+        {
+            if decision.same_call_as == 0 {
+                let first = FirstReport {
+                    verdict: decision.verdict(),
+                    request_key: request_key(event).to_vec(),
+                    simulated: simulated.clone(),
+                };
+                self.first_reports.insert(core.index, first);
+            } else {
+                simulated = self.of_further_report(event, decision, &recorded, simulated);
+            }
+        }
+
         for rule in recorded.union(&simulated) {
             let difference = self.differences.entry(rule.clone()).or_default();
             match (recorded.contains(rule), simulated.contains(rule)) {
@@ -183,11 +210,51 @@ impl<'a> RuleComparison<'a> {
         }
     }
 
+    /// Returns the findings that a further report of a call would get, given the rules that `fire` on
+    /// its own facts. Without the first report, only a rule that the candidate lacks is a difference.
+    fn of_further_report(
+        &self,
+        event: &v1::Event,
+        decision: &v1::Decision,
+        recorded: &BTreeSet<String>,
+        mut fire: BTreeSet<String>,
+    ) -> BTreeSet<String> {
+        let rules = || self.candidate.rules();
+        let Some(first) = self.first_reports.get(&decision.same_call_as) else {
+            let kept = rules().filter(|rule| recorded.contains(&rule.id));
+            return kept.map(|rule| rule.id.clone()).collect();
+        };
+
+        // A held call is judged anew. Another reporter can still stop an allowed one, but an alert
+        // would stop nothing.
+        let was_held = matches!(
+            first.verdict,
+            v1::Verdict::RequireApproval | v1::Verdict::StepUp
+        );
+        let is_same_request =
+            !first.request_key.is_empty() && first.request_key == request_key(event);
+        let can_be_stopped = first.verdict == v1::Verdict::Allow && !is_same_request;
+        let is_alert =
+            |id: &str| rules().any(|it| it.id == id && it.consequence == Consequence::Alert);
+        fire.retain(|id| {
+            recorded.contains(id)
+                || (!is_unasked(event) && (was_held || (can_be_stopped && !is_alert(id))))
+        });
+
+        let taken_over = first.simulated.iter().filter(|id| recorded.contains(*id));
+        fire.extend(taken_over.cloned());
+        fire
+    }
+
     /// Returns the number of evaluated events, and the differences for each rule.
     #[must_use]
     pub fn finish(self) -> (u64, BTreeMap<String, RuleDifference>) {
         (self.judged, self.differences)
     }
+}
+
+fn request_key(event: &v1::Event) -> &[u8] {
+    event.request.as_ref().map_or(&[], |request| &request.key)
 }
 
 /// Returns the rules that fired, excluding built-in findings.

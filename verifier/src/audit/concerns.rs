@@ -11,6 +11,7 @@ use super::{Audit, Difference};
 use crate::control::Topic;
 use crate::describe::{duration, grouped};
 use crate::markup::count;
+use crate::model::fold::Fate;
 use crate::model::targets::AccessClass;
 use crate::model::{Agent, GapKind, Incident, Totals, stages, uncontained_ns};
 use crate::rfc3339::day_in_words;
@@ -34,6 +35,7 @@ impl Audit {
             .chain(of(Topic::Refusals, self.denied_after_they_ran()))
             .chain(of(Topic::Findings, self.overpayments()))
             .chain(of(Topic::Refusals, self.outcomes_without_call()))
+            .chain(self.calls_across_period())
             .chain(self.unenforced_rules())
             .chain(of(Topic::Incidents, self.incident_concerns()))
             .chain(of(Topic::Containments, self.containment_concerns()))
@@ -123,6 +125,41 @@ impl Audit {
             "Reported as run, for a self-test or an unknown call",
             outcomes,
         ))
+    }
+
+    /// The table of calls has the calls that began in the period, with the outcomes that it has. So an
+    /// outcome in a later period than its call is in neither table.
+    fn calls_across_period(&self) -> Vec<String> {
+        if !self.has_calls_table() {
+            return Vec::new();
+        }
+        let start = self.proof.context.start.index;
+        let calls = self.folded.calls.whole();
+        let (own, earlier): (Vec<_>, Vec<_>) = calls
+            .iter()
+            .filter(|call| !call.is_self_test())
+            .partition(|call| call.first_reports().any(|it| it.index >= start));
+
+        let open = own.iter().filter_map(|call| {
+            let attempt = self.folded.calls.attempt_of(call.reports.last()?.index)?;
+            let is_open = attempt.ends.is_empty() && attempt.fate() == Fate::Ran;
+            is_open.then_some(format!("entry {}", call.first?))
+        });
+        let late = earlier.iter().filter(|it| it.first.is_some());
+        let late = late.filter_map(|call| {
+            let end = call.ends.iter().find(|it| it.index >= start)?;
+            let entry = format!("entry {}", end.index);
+            Some(with_details(entry, &call.totals().phrases()))
+        });
+
+        let lines = [
+            listed("Calls that had no outcome when the period ended", open),
+            listed(
+                "Outcomes of earlier calls, which the table of calls leaves out",
+                late,
+            ),
+        ];
+        lines.into_iter().flatten().collect()
     }
 
     fn denied_after_they_ran(&self) -> Vec<String> {

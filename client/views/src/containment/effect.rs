@@ -325,7 +325,13 @@ impl ContainmentEffect {
             };
 
             for attempt in reports.keys().filter_map(|it| read.calls.attempt_of(*it)) {
-                if let Some((end, action)) = attempt.run_despite_block().zip(read.action(attempt)) {
+                // A call that another reporter repeats now may have run before the containment.
+                let began = self.containment.cause_index;
+                let run = attempt.run_despite_block().and_then(|first| {
+                    let mut ends = attempt.ends.iter();
+                    ends.find(|end| end.shows_run && end.index >= first.index.max(began))
+                });
+                if let Some((end, action)) = run.zip(read.action(attempt)) {
                     self.add_carried_out(&BlockedAction {
                         index: end.index.into(),
                         intent_index: action.intent_index.into(),

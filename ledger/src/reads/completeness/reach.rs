@@ -20,8 +20,8 @@ pub enum QueryCoverage {
     Nothing,
 }
 
-/// Returns whether an open-ended key query would miss part of a log of `size` entries. An invalid
-/// query counts as fully covered; it is refused when it starts.
+/// Returns whether a key query would miss part of its window in a log of `size` entries. An invalid
+/// query, or one that ends beyond the log, counts as fully covered; it is refused when it starts.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails, holds damaged rows, or has fewer entries.
@@ -31,7 +31,7 @@ pub fn reach(
     size: TreeSize,
 ) -> Result<QueryCoverage, StoreFault> {
     let has_edge_twice = query.from_unix_ns != 0 && query.from_index != 0;
-    if query.to_index != 0 || has_edge_twice || check_question(query).is_err() {
+    if query.to_index > size.0 || has_edge_twice || check_question(query).is_err() {
         return Ok(QueryCoverage::Whole);
     }
 
@@ -41,8 +41,8 @@ pub fn reach(
     let covered = commitment.size;
 
     // A window that ends at a time is covered if a covered entry is at least that late.
-    let ends_before =
-        query.to_unix_ns != 0 && first_at(store, query.to_unix_ns, covered)? < covered.0;
+    let ends_before = (1..=covered.0).contains(&query.to_index)
+        || (query.to_unix_ns != 0 && first_at(store, query.to_unix_ns, covered)? < covered.0);
     Ok(if ends_before || !carries_keys(store, covered, size)? {
         QueryCoverage::Whole
     } else {

@@ -27,7 +27,14 @@ impl NodeContext {
     /// On timeout, a status that says how much is covered. Also when there is no leader, or the
     /// store failed.
     pub(super) async fn covered(&self, question: &LineageQuestion) -> Result<(), Status> {
+        // A window that ends at an entry needs no leader. If it stays uncovered, the query says so.
         if question.to_index != 0 {
+            let size = self.progress.borrow().tree_size;
+            if !question.starts.is_empty() {
+                let mut covered = None;
+                let covering = self.covered_at_last(question, size, &mut covered);
+                drop(tokio::time::timeout(COVERAGE_TIMEOUT, covering).await);
+            }
             return Ok(());
         }
 

@@ -142,6 +142,8 @@ struct DecisionComparison {
     recorded: BTreeSet<String>,
     again: BTreeSet<String>,
     mistakes: Vec<String>,
+    /// The first report of the call, if the findings may be taken from it.
+    depends_on: Option<u64>,
 }
 
 fn reevaluate(decision_file: &DecisionFile, policy: &Policy) -> Result<CommandOutput> {
@@ -155,10 +157,16 @@ fn reevaluate(decision_file: &DecisionFile, policy: &Policy) -> Result<CommandOu
     }
 
     let compared = compare(decision_file)?;
-    let exit = if compared.mistakes.is_empty() {
-        Exit::Done
-    } else {
-        Exit::ProvenWrong
+    let (exit, conclusion) = match compared.depends_on {
+        _ if !compared.mistakes.is_empty() => (Exit::ProvenWrong, "PROVEN WRONG".to_owned()),
+        Some(first) => (
+            Exit::Undecided,
+            format!("undecided: it repeats the call of entry {first}, and may have its findings"),
+        ),
+        None => (
+            Exit::Done,
+            "the decision follows from its facts and rules".to_owned(),
+        ),
     };
 
     let listed = |rules: &BTreeSet<String>| rules.iter().cloned().collect::<Vec<_>>().join(" ");
@@ -169,11 +177,7 @@ fn reevaluate(decision_file: &DecisionFile, policy: &Policy) -> Result<CommandOu
         ("findings", listed(&compared.recorded)),
         ("recomputed", listed(&compared.again)),
     ]);
-    text.push_str(if compared.mistakes.is_empty() {
-        "the decision follows from its facts and rules\n"
-    } else {
-        "PROVEN WRONG\n"
-    });
+    text.push_str(&format!("{conclusion}\n"));
     for mistake in &compared.mistakes {
         text.push_str(&format!("  {mistake}\n"));
     }
@@ -184,6 +188,7 @@ fn reevaluate(decision_file: &DecisionFile, policy: &Policy) -> Result<CommandOu
         recorded,
         again,
         mistakes,
+        ..
     } = compared;
     let check = DecisionCheck::Compared {
         index: index.into(),
@@ -241,7 +246,10 @@ fn compare(decision_file: &DecisionFile) -> Result<DecisionComparison> {
     } else {
         recorded == again
     };
-    if !agree {
+
+    // A further report of a call may have the findings of the first, whose facts are not in the file.
+    let depends_on = Some(decision.same_call_as).filter(|first| *first != 0 && !agree);
+    if !agree && depends_on.is_none() {
         mistakes
             .push("these facts and rules give other findings than the entry records".to_owned());
     }
@@ -255,5 +263,6 @@ fn compare(decision_file: &DecisionFile) -> Result<DecisionComparison> {
         recorded,
         again,
         mistakes,
+        depends_on,
     })
 }

@@ -392,6 +392,12 @@ impl IncidentScreen {
             .and("tenant", &at.tenant);
 
         html! {
+            @if self.subjects.iter().any(|it| it.kind() == v1::TargetKind::Tenant) {
+                p data-key="halt" {
+                    strong { "Incomplete: " }
+                    "the tenant was halted, and these figures cover only the other containments."
+                }
+            }
             p.muted { "Period: " (period_in_words(&window, released)) "." }
             form.fields action=(at.path) data-key="period" {
                 (html::hidden(&kept))
