@@ -8,6 +8,8 @@ use proofline_proofs::{
 
 use proofline_proto::terminal;
 
+use crate::verify::facts::NO_COVERAGE;
+
 /// Name of the facts that say why an audit is not proven complete.
 pub(crate) const UNPROVEN: &str = "not proven";
 
@@ -157,7 +159,12 @@ impl fmt::Display for Report {
         let is_brief = out.alternate();
         let is_detail = |fact: &&Fact| is_brief && DETAILS.contains(&fact.name);
         for fact in self.facts.iter().filter(|fact| !is_detail(fact)) {
-            let line = format!("  {:<16} {}", fact.name, terminal::escape(&fact.value));
+            // Scripts read the full form, so its words stay.
+            let value = match fact.value.as_str() {
+                NO_COVERAGE if is_brief => "unknown: calls that no connector saw would be missing",
+                value => value,
+            };
+            let line = format!("  {:<16} {}", fact.name, terminal::escape(value));
             writeln!(out, "{}", line.trim_end())?;
         }
 

@@ -91,11 +91,7 @@ pub(crate) fn number(value: impl TryInto<u64>) -> String {
 }
 
 pub(crate) fn count(value: impl TryInto<u64>, thing: &str) -> String {
-    match (number(value).as_str(), thing) {
-        ("1", _) => format!("1 {thing}"),
-        (many, "entry") => format!("{many} entries"),
-        (many, _) => format!("{many} {thing}s"),
-    }
+    proofline_views::describe::count(number(value), thing)
 }
 
 pub(crate) fn node(endpoint: &str) -> &str {

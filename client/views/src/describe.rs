@@ -511,21 +511,30 @@ fn end_log(command: &v1::EndLog) -> String {
     )
 }
 
+/// Writes a number with its noun, such as `1 rule` or `2 entries`.
+pub fn count(number: impl std::fmt::Display, noun: &str) -> String {
+    match (number.to_string().as_str(), noun) {
+        ("1", _) => format!("1 {noun}"),
+        (many, "entry") => format!("{many} entries"),
+        (many, "guess" | "match" | "batch") => format!("{many} {noun}es"),
+        (many, _) => format!("{many} {noun}s"),
+    }
+}
+
 /// Describes an expiry that is `seconds` away.
 pub fn ends_in(seconds: u64) -> String {
     match seconds / DAY_S {
         0 if seconds == 0 => "HAS ENDED".to_owned(),
         0 => "ends within a day".to_owned(),
-        1 => "ends in 1 day".to_owned(),
-        days => format!("ends in {days} days"),
+        days => format!("ends in {}", count(days, "day")),
     }
 }
 
 /// Formats a tree size as a count of entries, naming the log unless it is the first.
 pub fn entries_in_words(size: TreeSize) -> String {
     match logs::log_of(size.0) {
-        0 => format!("{size} entries"),
-        log => format!("{} entries of log {log}", size.within_log()),
+        0 => count(size, "entry"),
+        log => format!("{} of log {log}", count(size.within_log(), "entry")),
     }
 }
 

@@ -8,6 +8,9 @@
 //!
 //! One task probes the directory and attaches logs, and another copies and deletes. Nothing waits for
 //! either, so a mount that hangs is a health problem, and makes only its own logs unavailable.
+//!
+//! For example, log 3 ends, and node 1 copies it. The next backup reports an entry of log 4. Each node
+//! then reads the shared copy, checks it against the genesis of log 4, and deletes its own.
 
 use std::{
     collections::BTreeMap,

@@ -88,7 +88,7 @@ pub(super) fn in_words(command: &CommandFile) -> Result<String> {
             ),
         ),
         ("lost", lost_entries(loss)),
-        ("set aside", format!("{} entries", loss.set_aside)),
+        ("set aside", describe::count(loss.set_aside, "entry")),
         ("lost nodes", loss.lost_nodes.iter().join(", ")),
         (
             "successor",

@@ -23,6 +23,7 @@ use clap::{Args, Subcommand};
 use proofline_ledger::{ImpossibleLiteral, RuleSet};
 use proofline_tools::ToolMap;
 use proofline_verifier::escape;
+use proofline_views::describe;
 use proofline_views::{
     self as views, Connection,
     report::rules::{RuleCheck, RuleSchema},
@@ -206,7 +207,8 @@ fn check(file: &Path, denies_everything: bool, maps: &ToolMap) -> Result<Command
 
     let digest = hex::encode(set.digest().0);
     let mut text = tables(&set);
-    let _ = writeln!(text, "{} rules, digest {digest}", set.rules().count());
+    let rules = describe::count(set.rules().count(), "rule");
+    let _ = writeln!(text, "{rules}, digest {digest}");
     err!("{}", dead_rules::warnings(&set, maps));
     let output = CommandOutput::new(text + &warnings(&set), RuleCheck::valid(&set));
     if set.denies_everything() && !denies_everything {

@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_proto::content::ContentKind;
 use proofline_verifier::escape;
+use proofline_views::describe;
 use proofline_views::{
     self as views, Connection,
     clock::{HOUR_NS, now_ns},
@@ -162,8 +163,7 @@ fn render(found: &SearchResult) -> String {
 
     let count = match found.matches.len() {
         0 => "No matches".to_owned(),
-        1 => "\n1 match".to_owned(),
-        count => format!("\n{count} matches"),
+        count => format!("\n{}", describe::count(count, "match")),
     };
     let payloads = if found.searched.0 == 1 {
         "payload"

@@ -194,15 +194,18 @@ pub fn rehearse(arguments: &RehearseArgs) -> Result<String, NodeError> {
 
     let sizes = backup.sizes()?.split_off(backup.first_replayed as usize);
     let described = describe(&backup, &payloads);
+    let logs = match sizes.len() {
+        1 => "1 log".to_owned(),
+        count => format!("{count} logs"),
+    };
     payloads.conclude(format!(
-        "{} can be restored: {} entries of {} logs of {} replayed in {} s, with every signature \
+        "{} can be restored: {} entries of {logs} of {} replayed in {} s, with every signature \
          and state commitment.\n\
          {described}\n\
          Nothing was kept. To check whose backup it is, and that no later run is missing: \
          proofline cluster backup {} --check",
         backup.name,
         sizes.iter().copied().map(logs::within).sum::<u64>(),
-        sizes.len(),
         genesis.origin,
         began.elapsed().as_secs(),
         shell::quote(&backup.name)

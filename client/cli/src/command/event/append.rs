@@ -16,7 +16,7 @@ use proofline_client::{
 use proofline_forms as form;
 use proofline_ledger::misformed;
 use proofline_proto::{clock, v1};
-use proofline_views::{Connection, report::ingest::AppendResult};
+use proofline_views::{Connection, describe, report::ingest::AppendResult};
 use prost::Message as _;
 use serde_json::Value;
 
@@ -340,8 +340,9 @@ impl AppendProgress {
             (0, 0) => "nothing was appended".to_owned(),
             (0, waiting) => {
                 format!(
-                    "nothing of this was appended; the journal still has {waiting} events of \
-                     earlier runs, which the next append sends"
+                    "nothing of this was appended; the journal still has {} of earlier runs, \
+                     which the next append sends",
+                    describe::count(waiting, "event")
                 )
             }
             (_, 0) => format!(

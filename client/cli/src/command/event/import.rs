@@ -19,6 +19,7 @@ use indicatif::ProgressBar;
 use proofline_client::{AppendError, Collector, DeduplicationScope, Privacy, SourceEvent};
 use proofline_proto::{feature::Feature, v1};
 use proofline_views::Connection;
+use proofline_views::describe;
 
 use self::{
     arguments::{ImportArguments, ImportCommand},
@@ -153,7 +154,7 @@ async fn import<R: ImportReader>(
         Err(error) => {
             let waiting = match (import.collector.waiting_events(), error.downcast_ref()) {
                 (0, _) | (_, Some(AppendError::Journal(_))) => String::new(),
-                (events, _) => format!("{events} events wait in the journal; "),
+                (events, _) => format!("the journal keeps {}; ", describe::count(events, "event")),
             };
             output.with_error(error.context(format!(
                 "{waiting}fix this, then repeat the import: it continues where this one ended"

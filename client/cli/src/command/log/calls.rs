@@ -234,10 +234,7 @@ fn verdict_names() -> PossibleValuesParser {
 
 /// Says what the table rests on.
 fn notes(table: &CallTable) -> Vec<String> {
-    let count = match table.total.0 {
-        1 => "1 call".to_owned(),
-        total => format!("{total} calls"),
-    };
+    let count = describe::count(table.total, "call");
     let mut notes = vec![match &table.summary {
         None => format!("{count}, NOT PROVEN: {}", calls::UNPROVEN),
         Some(it) if it.completeness() == lineage::Completeness::Complete => {

@@ -177,6 +177,7 @@ fn text(explanation: &CallExplanation, set: &RuleSet, currency: Option<Currency>
     };
     let amount = match currency {
         Some(currency) => currency.format(intent.amount_minor),
+        None if intent.amount_minor == 0 => String::new(),
         None => format!("{} minor units", intent.amount_minor),
     };
 

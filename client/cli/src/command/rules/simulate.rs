@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use proofline_client::{IfExists, write_file};
 use proofline_ledger::RuleSet;
 use proofline_proto::text_file::read_text_from;
+use proofline_views::describe;
 use proofline_views::{
     self as views, Connection, Document as _,
     rules::simulation::{SimulationReport, SimulationResult},
@@ -107,11 +108,12 @@ pub(super) fn text(result: &SimulationResult, out: Option<&Path>) -> Result<Stri
         .map(String::clone)
     });
     let mut text = table(["RULE", "SAME", "ADDED", "REMOVED", "FIRST ENTRIES"], rows);
+    let events = describe::count(&result.report.events, "event");
     text.push_str(&match result.report.events.as_str() {
         "0" if result.report.from == "0" => "no event to judge: the log has none yet\n".to_owned(),
-        events if result.report.from == "0" => format!("{events} events judged, each by itself\n"),
-        events => format!(
-            "{events} events judged, each by itself: only those from entry {} until before {}\n",
+        _ if result.report.from == "0" => format!("{events} judged, each by itself\n"),
+        _ => format!(
+            "{events} judged, each by itself: only those from entry {} until before {}\n",
             result.report.from, result.report.to
         ),
     });

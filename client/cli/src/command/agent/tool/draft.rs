@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use proofline_client::{read_text, read_text_from};
 use proofline_tools::draft_map;
+use proofline_views::describe;
 use proofline_views::report::rules::ToolMapDraft;
 use serde_json::{Value, json};
 use tokio::{
@@ -80,7 +81,11 @@ pub(super) async fn run(arguments: &DraftArguments) -> Result<CommandOutput> {
     let map = draft_map(arguments.server.as_deref(), &definitions);
     let tools = definitions.len() as u64;
     let guesses = map.matches(" # guess").count() as u64;
-    let note = format!("{tools} tools, with {guesses} guesses to check");
+    let note = format!(
+        "{}, with {} to check",
+        describe::count(tools, "tool"),
+        describe::count(guesses, "guess")
+    );
 
     let text = map.clone();
     let draft = ToolMapDraft {
