@@ -325,14 +325,14 @@ release-tags: #- tag the last commit with its version, for the release and for G
 	.ci/release-notes.sh $(VERSION) > /dev/null
 	.ci/release-tags.sh $(VERSION)
 
-release-notes: #- check the tags against the version, and write its notes from the changelog (TAG=v0.5.0)
+release-notes: #- check the tags against the version, and write its notes from the changelog (TAG=v0.6.0)
 	@test '$(TAG)' = v$(VERSION) || { echo "release: TAG is '$(TAG)', but Cargo.toml has the version $(VERSION)" >&2; exit 1; }
 	@git tag --points-at HEAD | grep -qxF client/go/v$(VERSION) || \
 		{ echo "release: this commit lacks the tag client/go/v$(VERSION), which Go needs: see \`make release-tags\`" >&2; exit 1; }
 	mkdir -p $(CARGO_TARGET_DIR)
 	.ci/release-notes.sh $(VERSION) > $(CARGO_TARGET_DIR)/release-notes.md
 
-release-draft: release-notes checksums #- upload the files of `make dist` to GitHub as a draft release; needs gh (TAG=v0.5.0)
+release-draft: release-notes checksums #- upload the files of `make dist` to GitHub as a draft release; needs gh (TAG=v0.6.0)
 	gh release create v$(VERSION) --draft --verify-tag --title 'Proofline $(VERSION)' --notes-file $(CARGO_TARGET_DIR)/release-notes.md $(DIST)/*
 
 # For the containers of .github/workflows, whose checkout belongs to another user. A cache's version includes its compressor, so

@@ -117,7 +117,7 @@ class Year(Site):
         self.idle["dave"] = self.offset_s // DAY_S
         self.work("before-upgrade")
 
-        said = self.sign("cluster upgrade --to 6 --draft --reason release")
+        said = self.sign("cluster upgrade --reason release")
         assert self.named_as_old(said) == {"old-relay", "backup", "carol"}, said
 
         (self.root / "repositories.toml").write_text("works_on_main = ['~/notes']")

@@ -148,3 +148,10 @@ fn version_5_root_and_digest_are_unchanged() {
     let digest = "e43b59c682b01e7556f4aa9c5ba66cbf00db21f52ccb28ee09baecb030246a7f";
     assert_eq!(story(5), (527, root.to_owned(), digest.to_owned()));
 }
+
+#[test]
+fn version_6_root_and_digest_are_unchanged() {
+    let root = "523da542926a72e8662984aa4802e41fc7e5e396d607eaccf8c46132c15a85f4";
+    let digest = "4e11dd0ebc2461ed8ddc4db275174521e4bf8170156f5d1395a09e5c1bd25c23";
+    assert_eq!(story(6), (527, root.to_owned(), digest.to_owned()));
+}

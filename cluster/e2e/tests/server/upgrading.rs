@@ -57,14 +57,12 @@ async fn upgrade_needs_two_registrars_and_all_members() {
 
     let signers = ["alice", "bob"].map(|name| world.signer(name));
     let upgrade = ["upgrade", "--signer", &signers[0], "--signer", &signers[1]];
-    for (to, advice) in [("6", "give --draft"), ("7", "upgrade `proofline`")] {
-        let arguments = [&upgrade[..], &["--to", to]].concat();
-        expect(&world.run("admin", &arguments), 2, advice);
-    }
+    let unknown = [&upgrade[..], &["--to", "7"]].concat();
+    expect(&world.run("admin", &unknown), 2, "upgrade `proofline`");
     expect(&world.run("admin", &upgrade), 0, "proven in the tree");
-    expect(&world.run("admin", &["status"]), 0, "apply version   5\n");
+    expect(&world.run("admin", &["status"]), 0, "apply version   6\n");
     let again = world
-        .command(&["alice", "bob"], raise(5))
+        .command(&["alice", "bob"], raise(6))
         .await
         .unwrap_err();
     assert_eq!(reason(&again), "ALREADY_DONE");
@@ -74,7 +72,7 @@ async fn upgrade_needs_two_registrars_and_all_members() {
     world.cluster.stop_all().await.unwrap();
     world.cluster.start_all().await.unwrap();
     world.append_through(&mut gateway, &[0, 1, 2]).await;
-    expect(&world.run("admin", &["status"]), 0, "apply version   5\n");
+    expect(&world.run("admin", &["status"]), 0, "apply version   6\n");
 }
 
 /// Entries that say who did something, by kind.
