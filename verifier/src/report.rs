@@ -8,7 +8,9 @@ use proofline_proofs::{
 
 use proofline_proto::terminal;
 
-use crate::verify::facts::NO_COVERAGE;
+/// The value shown if no connector reported coverage.
+pub(crate) const NO_COVERAGE: &str =
+    "nobody who says so: what is not here may have happened unseen";
 
 /// Name of the facts that say why an audit is not proven complete.
 pub(crate) const UNPROVEN: &str = "not proven";

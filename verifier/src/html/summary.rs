@@ -9,9 +9,9 @@ use proofline_proto::v1::{Dimension, Verdict};
 use super::timeline::{DisplayOptions, Initiator, TimelineRow};
 use crate::describe::QuantityTally;
 use crate::markup::{capitalised, count, safe, short};
-use crate::report::Report;
+use crate::report::{NO_COVERAGE, Report};
 use crate::rfc3339::{day_in_words, time_of_day};
-use crate::verify::facts::{LOST, NO_COVERAGE, STRETCH};
+use crate::verify::facts::{LOST, STRETCH};
 
 /// Maximum number of keys in a title.
 const KEYS_MAX: usize = 3;

@@ -9,12 +9,9 @@ use proofline_proto::{logs, v1};
 
 use crate::describe::{self, entry_kind, event_kind, reported_loss};
 use crate::model::{CoverageGap, WatchCoverage};
-use crate::report::{Fact, Report};
+use crate::report::{Fact, NO_COVERAGE, Report};
 use crate::rfc3339;
 
-/// The value shown if no connector reported coverage.
-pub(crate) const NO_COVERAGE: &str =
-    "nobody who says so: what is not here may have happened unseen";
 /// Name of the fact that describes the segment of one log among several.
 pub(crate) const STRETCH: &str = "stretch";
 /// Name of the fact that says which entries were lost.

@@ -40,7 +40,7 @@ fn open_duties_warn_and_stop_nothing() {
         "--add --tools codex",
         "`session_bytes_read` may begin to fire",
         "`turn_calls` may fire less often",
-        "may not read apply version 5",
+        "may not read apply version 6",
         "auditor (auditor): no call seen",
     ] {
         expect(&upgraded, 0, warning);
