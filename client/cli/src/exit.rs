@@ -6,6 +6,7 @@ use proofline_client::{
     AppendError, CallError, CommandError, ErrorKind, EvidenceExportError, Fault, HeldError,
     JournalError, KeyFileError, MembershipError, Reason, Refusal, TileArchiveError,
 };
+use proofline_verifier::TrustError;
 use proofline_views::{self as views, error::call_error};
 use thiserror::Error;
 use tonic::Code;
@@ -173,6 +174,12 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
         return Some(HINT_IN_USE);
     }
 
+    if let Some(HeldError::Untrusted(TrustError::UnknownOrigin { .. })) = error.downcast_ref() {
+        return Some(
+            "is the policy that of this ledger? After a restore, see \
+             docs/operating/back-up.md#restore-from-before-a-logs-end",
+        );
+    }
     if let Some(HeldError::Undecided { .. }) = error.downcast_ref::<HeldError>() {
         return Some(
             "was the trust policy changed? Run `proofline evidence checkpoint` with the old \
@@ -390,8 +397,9 @@ fn hint_of_reason(reason: Reason) -> Option<&'static str> {
              logs list` shows the logs",
         ),
         Reason::LogNotHere => Some(
-            "`proofline cluster logs list` shows who serves each log. Name the server of an ended \
-             log in a [[logs]] table of the profile, and remove lost nodes from its endpoints",
+            "`proofline cluster logs list` shows who serves each log, and `proofline cluster \
+             status` a missing shared directory. Name the server of an ended log in a [[logs]] \
+             table of the profile, and remove lost nodes from its endpoints",
         ),
         Reason::SuccessorNotReady => {
             Some("`proofline cluster logs prepare --log-key KEY` shows who is not ready, and why")

@@ -124,9 +124,10 @@ pub(crate) fn warn_of_loss(collector: &Collector) {
     let lost = collector.lost_sources();
     if lost > 0 {
         errln!(
-            "{lost} events of earlier runs were lost with the nodes (`proofline cluster logs \
-             list`). Send their input again, unless this run had it: only what is missing is \
-             appended"
+            "the nodes lost {} of earlier runs (`proofline cluster logs list`). \
+             Send their input again, unless this run had it: only what is missing is \
+             appended",
+            proofline_views::describe::count(lost, "event")
         );
     }
 }

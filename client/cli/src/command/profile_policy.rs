@@ -15,6 +15,8 @@ pub(super) async fn derive(
     mut earlier: Vec<Vec<u8>>,
     connection: &Connection,
 ) -> Result<(PolicyOverTime, Checkpoint)> {
+    // A restore may have undone a log that this profile would follow from its cache.
+    connection.client.learn_logs().await?;
     let present = connection.own_policy()?;
     let held = connection.held_checkpoints()?;
     let newest = newest_note(connection).await?;

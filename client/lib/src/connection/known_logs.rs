@@ -2,9 +2,12 @@
 //!
 //! A successor is accepted from a single node, because after a loss only one node is left. It is
 //! dropped if two or more nodes contradict it and fewer confirm it. Once a majority of the
-//! profile's nodes confirms it, it is settled and never dropped. Lost machines that come back do
-//! not list the successor, but still confirm it: they know the registrars who signed its order.
-//! None of this makes a checkpoint trusted; only a policy does.
+//! profile's nodes confirms it, it is settled. Lost machines that come back do not list the
+//! successor, but still confirm it: they know the registrars who signed its order.
+//!
+//! A settled log gives way only to a restore of a backup from before it began: a successor after a
+//! loss, with a later order, which a majority confirms. None of this makes a checkpoint trusted; only
+//! a policy does.
 
 use std::{
     collections::BTreeSet,
@@ -138,6 +141,7 @@ impl KnownLogs {
 
         for log in 1..=logs::NUMBER_MAX {
             let ours = self.list.logs.get(..=log as usize);
+            let ours = ours.filter(|ours| begins_with(ours, chosen));
             let theirs = voters
                 .iter()
                 .filter_map(|answer| answer.logs.get(..=log as usize));
@@ -150,10 +154,19 @@ impl KnownLogs {
                 .filter(|(_, (yes, no))| *no < 2 || yes >= no)
                 .max_by_key(|(_, (yes, _))| *yes);
 
+            let is_majority = |yes: usize| yes >= 2 && yes > nodes / 2;
             chosen = match (ours.filter(|_| log <= self.list.settled), best) {
+                (Some(ours), Some((claim, (yes, _))))
+                    if is_majority(yes)
+                        && !begins_with(claim, ours)
+                        && self.is_undone_by(claim) =>
+                {
+                    settled = log;
+                    claim
+                }
                 (Some(ours), _) => ours,
                 (None, Some((claim, (yes, _)))) => {
-                    if yes >= 2 && yes > nodes / 2 {
+                    if is_majority(yes) {
                         settled = log;
                     }
                     claim
@@ -170,6 +183,29 @@ impl KnownLogs {
         Self {
             ledger: self.ledger.clone(),
             list: LogList::of(chosen, settled),
+        }
+    }
+
+    /// Returns whether the newest log of a claim follows a loss that was ordered after every known end.
+    fn is_undone_by(&self, claim: &[v1::LogSummary]) -> bool {
+        // An order has no other time than its expiry, at most a day after it was signed.
+        let expiry = |end: &v1::Predecessor| end.order.as_ref().map(|it| it.expires_unix_ns);
+        let known = self
+            .list
+            .logs
+            .iter()
+            .filter_map(|log| expiry(log.end.as_ref()?));
+        last_end(claim).is_some_and(|end| end.loss().is_some() && expiry(end) > known.max())
+    }
+
+    /// Returns the sizes at which logs ended in a loss, from the log with this origin on. If a restore
+    /// has undone that log, it is the newest loss.
+    pub(crate) fn losses_since(&self, successor: Option<&str>) -> Vec<u64> {
+        let since =
+            |first| (first..self.newest()).filter_map(|log| Some(self.end(log)?.loss()?.size));
+        match successor {
+            Some(origin) if !self.has(origin) => Vec::from_iter(since(0).next_back()),
+            _ => since(successor.map_or(0, logs::number)).collect(),
         }
     }
 }
@@ -351,7 +387,10 @@ impl KnownLogsCache {
         }
         // Another process with the same profile may know more.
         let file = self.file.as_ref().filter(|file| {
-            LogList::read(file, &new.ledger).is_none_or(|kept| kept.settled <= new.list.settled)
+            LogList::read(file, &new.ledger).is_none_or(|kept| {
+                kept.settled <= new.list.settled
+                    || (new.is_settled() && !begins_with(&kept.logs, &new.list.logs))
+            })
         });
         if let Some(Err(error)) = file.map(|file| new.write(file)) {
             tracing::debug!(%error, "cannot cache the list of logs next to the profile: each process will fetch it");

@@ -50,8 +50,29 @@ pub(super) fn open(address: &Path, options: &RestoreArgs) -> Result<BackupReader
 /// Describes what was restored beside the entries that were replayed.
 pub(super) fn describe(backup: &BackupReader, payloads: &RestoredPayloads) -> String {
     let beyond = backup.continuation.as_deref().map(continuation_warning);
-    let lines = [beyond, skipped_logs(backup), Some(payloads.to_string())];
+    let lines = [
+        beyond,
+        ended_since(backup),
+        skipped_logs(backup),
+        Some(payloads.to_string()),
+    ];
     lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+fn ended_since(backup: &BackupReader) -> Option<String> {
+    let origin = backup
+        .heads
+        .last()?
+        .checkpoint
+        .split(|it| *it == b'\n')
+        .next()?;
+    let origin = str::from_utf8(origin).ok()?;
+    backup.shared.as_ref()?.has_origin(origin).then(|| {
+        format!(
+            "WARNING: the shared directory has {origin} as an ended log, so the ledger continued \
+             after this backup. Look for a newer backup."
+        )
+    })
 }
 
 fn skipped_logs(backup: &BackupReader) -> Option<String> {

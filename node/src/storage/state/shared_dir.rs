@@ -124,10 +124,21 @@ impl SharedDir {
 
     /// A restore can reuse a log's number, and even its origin, so the name also has the root.
     fn folder(&self, end: &v1::Predecessor) -> PathBuf {
-        let is_plain = |it: char| it.is_ascii_alphanumeric() || it == '.' || it == '-';
-        let origin = end.origin.replace(|it| !is_plain(it), "_");
-        let tail = origin.get(origin.len().saturating_sub(150)..).unwrap_or("");
-        self.0.join(format!("{tail}-{}", hex::encode(&end.root)))
+        let name = folder_prefix(&end.origin) + &hex::encode(&end.root);
+        self.0.join(name)
+    }
+
+    /// Returns whether a log with this origin has ended, and a node has begun to copy it.
+    pub(crate) fn has_origin(&self, origin: &str) -> bool {
+        let is_root = |rest: &str| rest.len() == 64 && hex::decode(rest).is_ok();
+        let prefix = folder_prefix(origin);
+        let mut entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        entries.any(|it| {
+            it.file_name()
+                .to_string_lossy()
+                .strip_prefix(&prefix)
+                .is_some_and(is_root)
+        })
     }
 
     fn folders(&self, end: &v1::Predecessor, is_finished: bool) -> io::Result<Vec<PathBuf>> {
@@ -146,6 +157,13 @@ impl SharedDir {
         folders.sort();
         Ok(folders)
     }
+}
+
+fn folder_prefix(origin: &str) -> String {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || it == '.' || it == '-';
+    let origin = origin.replace(|it| !is_plain(it), "_");
+    let tail = origin.get(origin.len().saturating_sub(150)..).unwrap_or("");
+    format!("{tail}-")
 }
 
 /// Checks that a finished copy has each of its files, at its size.

@@ -137,6 +137,9 @@ impl Client {
                     });
                 }
             }
+            // A restore may have undone the log that it was signed for. No log has an empty origin,
+            // so the nodes are asked although that log is settled.
+            Reason::SignatureDoesNotVerify if newest > 0 => self.survey(Some("")).await,
             Reason::LogNotHere if !self.known_logs().is_settled() => self.survey(None).await,
             _ => (),
         }

@@ -130,6 +130,23 @@ fn majority_confirmed_log_is_never_dropped() {
 }
 
 #[test]
+fn settled_logs_give_way_only_to_a_later_restore_that_a_majority_confirms() {
+    let ordered = |is_loss, by, expires_unix_ns| {
+        let mut answer = ended(first(), is_loss, by);
+        let end = answer.logs[0].end.as_mut().unwrap();
+        end.order.as_mut().unwrap().expires_unix_ns = expires_unix_ns;
+        answer
+    };
+    let known = vec![ended(ordered(false, REGISTRARS, 5), false, REGISTRARS); 3];
+    let after = |other, nodes| newest_after([&known, &vec![other; nodes], &known]);
+
+    assert_eq!(after(ordered(true, [2, 1], u64::MAX), 2), [2, 1, 1]);
+    assert_eq!(after(ordered(true, [2, 1], u64::MAX), 1), [2, 2, 2]);
+    assert_eq!(after(ordered(false, [2, 1], u64::MAX), 3), [2, 2, 2]);
+    assert_eq!(after(ordered(true, [2, 1], 4), 3), [2, 2, 2]);
+}
+
+#[test]
 fn log_end_must_match_the_signed_one() {
     let mut lie = ended(first(), true, REGISTRARS);
     lie.logs[0].end.as_mut().unwrap().size -= 1;

@@ -42,11 +42,9 @@ impl Collector {
     }
 
     pub(crate) fn may_have_unreported_loss(&self) -> bool {
-        let known = self.client.known_logs();
-        let has_loss_ahead = (self.log()..known.newest())
-            .any(|log| known.end(log).is_some_and(|end| end.loss().is_some()));
-        (has_loss_ahead && self.epoch() > Epoch(0))
-            || !self.journal.state().unreported_losses().is_empty()
+        let state = self.journal.state();
+        let losses = self.client.known_logs().losses_since(state.successor());
+        (!losses.is_empty() && self.epoch() > Epoch(0)) || !state.unreported_losses().is_empty()
     }
 
     /// Returns `None` if there is nothing to report, or the ledger cannot take it yet.

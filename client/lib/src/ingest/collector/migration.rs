@@ -192,9 +192,7 @@ impl Collector {
         self.settle_ended(opened, receipts).await?;
 
         let known = self.client.known_logs();
-        let ends: Vec<_> = (self.log()..known.newest())
-            .filter_map(|log| Some(known.end(log)?.loss()?.size))
-            .collect();
+        let ends = known.losses_since(self.journal.state().successor());
         let is_after_loss = !ends.is_empty();
         let sources_before = self.known_sources();
         let lost = self.lost_before(opened);

@@ -94,3 +94,28 @@ async fn session_that_began_after_a_restore_is_complete() {
     assert_completeness(&world, "began-in-the-lost-part", "incomplete");
     assert_completeness(&world, "announced", "complete");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn collector_follows_a_restore_from_before_its_log_began() {
+    let mut world = World::start(1, Tls::Mutual).await;
+    let key = signer(&world, "gateway").await;
+    let mut gateway = collector(&world, &key);
+    gateway.append(events("kept", 1)).await.unwrap();
+    expect(&world.typed("auditor", "backup backup"), 0, "verified");
+    world.end_log();
+    gateway.append(events("undone", 2)).await.unwrap();
+    drop(gateway);
+
+    // This checkpoint is of a log that the restore undoes.
+    let held = world.plan().profile("auditor").with_extension("held.json");
+    let _ = std::fs::remove_file(held.with_file_name("admin.held.json"));
+    let _ = std::fs::remove_file(held);
+    restore(&mut world, "backup").await;
+    world.plan().add_client("gateway").unwrap();
+
+    let mut gateway = collector(&world, &key);
+    gateway.append(events("after", 3)).await.unwrap();
+    assert_eq!(gateway.lost_sources(), 1);
+    let reports = format!("log query --rule built-in/events-lost --tenant {TENANT}");
+    expect(&world.typed("auditor", &reports), 4, "built-in/events-lost");
+}
