@@ -125,6 +125,28 @@ async fn payloads_of_lost_entries_go_only_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn older_copy_continues_with_newer_keys() {
+    let mut world = World::start(1, Tls::Mutual).await;
+    let mut gateway = world.collector("gateway").await;
+    store_three(&world, &mut gateway, "ann").await;
+    nightly(&world, "");
+    let copy = world.output(Command::new("cp").args(["-r", "backup", "yesterday"]));
+    expect(&copy, 0, "");
+    store_three(&world, &mut gateway, "ben").await;
+    nightly(&world, "");
+
+    fs::remove_dir_all(world.path("backup")).unwrap();
+    fs::rename(world.path("yesterday"), world.path("backup")).unwrap();
+    restore(&mut world, "backup --payload-keys keys").await;
+    for _ in 0..2 {
+        assert_eq!(nightly(&world, ""), [0, 0, 3]);
+        let check = world.typed("auditor", "backup backup --check --keys keys");
+        expect(&check, 0, "VERIFIED");
+    }
+    assert_restorable(&world, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restore_without_payloads_is_reported_by_the_next_run() {
     let mut world = World::start(1, Tls::Mutual).await;
     let mut gateway = world.collector("gateway").await;

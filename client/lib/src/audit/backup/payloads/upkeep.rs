@@ -7,7 +7,7 @@ use proofline_backup::payloads::{KeyFile, KeyRecord, SegmentName};
 use proofline_proto::v1;
 use proofline_verifier::EntryIndex;
 
-use super::{PayloadRun, Result, fate::Fate, store::at};
+use super::{PayloadRun, Result, committed::BundleCache, fate::Fate, store::at};
 use crate::PayloadState;
 
 impl PayloadRun<'_> {
@@ -179,7 +179,22 @@ impl PayloadRun<'_> {
             return Ok(());
         }
 
-        let unrepaired = broken.len() - self.fetch_again(&broken, &mut sealed).await?;
+        // After the restore of an older copy, the keys also have payloads whose entries are lost. A
+        // newer copy may need those keys, and this one lacks nothing.
+        let (mut cache, mut wanted) = (BundleCache::default(), Vec::new());
+        for record in broken {
+            let payload = v1::PayloadRef {
+                index: record.index,
+                digest: record.digest.to_vec(),
+            };
+            wanted.extend(self.entries.find(&payload, &mut cache)?.map(|_| record));
+        }
+        if wanted.is_empty() && sealed.is_empty() && keys.live().next().is_some() {
+            self.store.segments.remove(name);
+            return Ok(());
+        }
+
+        let unrepaired = wanted.len() - self.fetch_again(&wanted, &mut sealed).await?;
         self.store.write_sealed(name, &keys, &sealed)?;
         match self.store.segments.get_mut(name).filter(|_| unrepaired > 0) {
             Some(segment) => segment.blake3.clear(),
