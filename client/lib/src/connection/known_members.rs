@@ -35,6 +35,9 @@ pub(crate) struct KnownMembers {
     /// The endpoints of the profile that were never listed as voters, such as a machine that is
     /// kept for a restore.
     spares: BTreeSet<String>,
+    /// The spares are among the nodes again, until the next list says which of them stay.
+    #[serde(default)]
+    is_trying_spares: bool,
     servers: BTreeSet<(u32, String)>,
 }
 
@@ -111,6 +114,7 @@ impl KnownMembers {
             nodes: names(profile),
             voters,
             spares,
+            is_trying_spares: false,
             servers,
         }
     }
@@ -157,7 +161,8 @@ impl KnownMembers {
     pub(crate) fn agrees_with(&self, list: &MemberList) -> bool {
         let is_same =
             list.voters == self.voters || list.voters == self.nodes.iter().cloned().collect();
-        !self.reaches_directly(list) || (is_same && list.servers == self.servers)
+        !self.reaches_directly(list)
+            || (is_same && list.servers == self.servers && !self.is_trying_spares)
     }
 
     /// A client that knows no member by its own address goes through a proxy, and may have no route
@@ -208,6 +213,7 @@ impl KnownMembers {
             nodes,
             voters: best.voters.clone(),
             spares: &self.spares - &best.voters,
+            is_trying_spares: false,
             servers,
             ..self.clone()
         }
@@ -215,7 +221,7 @@ impl KnownMembers {
 
     /// Adds the spare endpoints again, for when no member responds.
     pub(crate) fn with_spares(&self) -> Self {
-        let nodes = self
+        let nodes: Vec<_> = self
             .nodes
             .iter()
             .chain(
@@ -226,6 +232,7 @@ impl KnownMembers {
             .cloned()
             .collect();
         Self {
+            is_trying_spares: self.is_trying_spares || nodes != self.nodes,
             nodes,
             ..self.clone()
         }
@@ -311,6 +318,11 @@ mod tests {
             learned.with_spares().nodes,
             ["a", "c", "spare"].map(endpoint)
         );
+
+        // Once the members answer again, the spare goes.
+        let members = list("a", 2, &["a", "c"]);
+        assert!(!learned.with_spares().agrees_with(&members));
+        assert_eq!(learned.with_spares().weigh(&[members]), learned);
     }
 
     #[test]
