@@ -189,6 +189,8 @@ features! {
         WholeCallCounters,
         /// The loss of a majority ends all approvals and their scopes.
         LossEndsApprovals,
+        /// The end of a run in telemetry ends no wait for an approval: the run may only have paused.
+        PausedRuns,
         /// A running shell call gets a new access token each time that it asks.
         ShellTokens,
         /// Rules can read an agent's verified workload and deployment, and its model.

@@ -488,6 +488,32 @@ fn outcome_leads_to_the_denied_intent() {
 }
 
 #[test]
+fn paused_run_keeps_waiting_from_version_6() {
+    for (version, is_waiting) in [(5, false), (6, true)] {
+        let (mut world, mut collector) = World::with_collector();
+        crate::passkeys::raise(&mut world, version);
+        let held = rule("pay", "require_approval", "context.tool == \"pay\"");
+        activate(&mut world, &held).unwrap();
+
+        let ended = v1::Event {
+            event_id: vec![2; 16],
+            correlation: Some(v1::Correlation {
+                protocol: "otlp".to_owned(),
+                ..Default::default()
+            }),
+            body: Some(Body::RunEnded(v1::RunEnded::default())),
+            ..intent(TENANT, 1, "pay")
+        };
+        let events = vec![intent(TENANT, 1, "pay"), ended];
+        collector.append(&mut world, events).unwrap();
+
+        let asked = listing::approvals(&world.store, TENANT, ListFilter::Open, EntryIndex(0), 1);
+        let over = listing::over_by(&world.store, &asked.unwrap()[0]).unwrap();
+        assert_eq!(over.is_none(), is_waiting, "version {version}");
+    }
+}
+
+#[test]
 fn approval_request_ends_with_its_action() {
     let (mut world, mut collector) = World::with_collector();
     activate(

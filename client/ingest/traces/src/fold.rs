@@ -37,6 +37,11 @@ pub(crate) fn fold(spans: &mut [Span], tree: &SpanTree, is_live: bool) -> u64 {
             .filter(is_repeated)
             .for_each(|span| span.act = Some(SpanRole::Step));
     }
+
+    // A call that paused its run has not begun. It gets another span if it runs after all.
+    for span in spans.iter_mut().filter(|span| is_paused(span)) {
+        span.act = Some(SpanRole::Step);
+    }
     find_runs(spans, tree, is_live);
     name_arguments(spans, tree);
 
@@ -218,6 +223,12 @@ fn name_arguments(spans: &mut [Span], tree: &SpanTree) {
 pub(crate) fn is_refused(span: &Span) -> bool {
     let decision = span.text_or_empty(Field::Decision);
     decision.starts_with("denied") || matches!(decision.as_str(), "reject" | "abort" | "timed_out")
+}
+
+fn is_paused(span: &Span) -> bool {
+    let decision = span.text(Field::Decision);
+    span.act == Some(SpanRole::ToolCall)
+        && matches!(decision.as_deref(), Some("paused" | "ApprovalRequired"))
 }
 
 fn merge(spans: &mut [Span], from: usize, into: usize) -> bool {

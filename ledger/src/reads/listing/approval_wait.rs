@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use v1::{entry_core, event};
 
 use super::intents::recorded_at;
 use crate::entry;
 use crate::ids::{EntryIndex, Position};
 use crate::limits::APPROVAL_WAITS_NS;
+use crate::model::event::is_unasked;
 use crate::reads::session_proof::{session_at, session_entries};
 use crate::storage::lists::{ListKind, ListPosition, ListState};
 use crate::storage::store::{Store, StoreFault, Table};
@@ -62,6 +63,8 @@ pub fn over_by(
         _ => Position(0),
     };
 
+    // Telemetry reports a run that paused for this approval as ended.
+    let may_pause = Feature::PausedRuns.is_in(super::apply_version(store)?) && !is_unasked(&event);
     let mut callers = Callers::new(event.event_id, approval.intent_index);
     let mut over = None;
     for (index, _) in session_entries(store, &session, next, LOOKED_AT_MAX)? {
@@ -74,6 +77,12 @@ pub fn over_by(
                 let Ok(event) = recorded.decode_event() else {
                     continue;
                 };
+                if may_pause
+                    && is_unasked(&event)
+                    && matches!(event.body, Some(event::Body::RunEnded(_)))
+                {
+                    continue;
+                }
                 callers.observe(
                     index.0,
                     event,

@@ -206,6 +206,8 @@ pub static FIELDS: &[FieldRule] = &[
     row(Field::Result, RuleScope::ToolCalls, OlderGenAi, "gen_ai.choice/message"),
     row(Field::Success, RuleScope::ToolCalls, ClaudeCode, "success"),
     row(Field::Decision, RuleScope::ToolCalls, ClaudeCode, "decision"),
+    row(Field::Decision, RuleScope::ToolCalls, General, "pydantic_ai.tool.deferral.name"),
+    row(Field::Decision, RuleScope::ToolCalls, General, "proofline.decision"),
     row(Field::Milliseconds, RuleScope::Any, ClaudeCode, "duration_ms"),
     row(Field::ErrorType, RuleScope::Any, General, "error.type"),
     row(Field::ErrorType, RuleScope::Any, ClaudeCode, "error_type"),

@@ -234,6 +234,8 @@ fn status(span: &Span) -> v1::OutcomeStatus {
         success.as_deref(),
     ) {
         _ if is_refused(span) || matches!(http, 401 | 403) => v1::OutcomeStatus::Denied,
+        // Pydantic AI leaves such a call to another program.
+        _ if span.text_or_empty(Field::Decision) == "CallDeferred" => v1::OutcomeStatus::Unknown,
         (_, Some(STILL_RUNNING), _) => v1::OutcomeStatus::Unknown,
         (_, Some("timeout"), _) => v1::OutcomeStatus::TimedOut,
         (_, Some("cancelled" | "canceled"), _) => v1::OutcomeStatus::Cancelled,

@@ -236,3 +236,40 @@ fn bad_span_loses_only_itself() {
     );
     assert_eq!(events.troubles[0].place.line, 11);
 }
+
+#[test]
+fn call_that_paused_or_was_handed_on_is_no_success() {
+    let statuses = |key: &str, value: &str| {
+        let attributes = [
+            ("gen_ai.operation.name", "execute_tool"),
+            ("gen_ai.tool.name", "refund"),
+            (key, value),
+        ];
+        let attributes = attributes
+            .map(|(key, value)| serde_json::json!({"key": key, "value": {"stringValue": value}}));
+        let span = serde_json::json!({
+            "traceId": "1".repeat(32),
+            "spanId": "2".repeat(16),
+            "name": "execute_tool refund",
+            "startTimeUnixNano": "1790000000000000000",
+            "endTimeUnixNano": "1790000001000000000",
+            "attributes": attributes,
+        });
+        let export = serde_json::json!({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]});
+
+        let events = events(&source(), &export.to_string());
+        Vec::from_iter(events.into_iter().filter_map(|event| match event.body? {
+            Body::ActionOutcome(outcome) => Some(outcome.status()),
+            _ => None,
+        }))
+    };
+
+    let deferral = "pydantic_ai.tool.deferral.name";
+    assert_eq!(statuses("other", "paused"), [v1::OutcomeStatus::Succeeded]);
+    assert_eq!(statuses("proofline.decision", "paused"), []);
+    assert_eq!(statuses(deferral, "ApprovalRequired"), []);
+    assert_eq!(
+        statuses(deferral, "CallDeferred"),
+        [v1::OutcomeStatus::Unknown]
+    );
+}
