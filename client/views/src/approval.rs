@@ -263,7 +263,9 @@ impl Approval {
             ApprovalState::Pending => "waits".to_owned(),
             ApprovalState::Stale(StaleReason::Imported) => "imported".to_owned(),
             ApprovalState::Stale(StaleReason::Expired) => "expired".to_owned(),
-            ApprovalState::Stale(StaleReason::Finished(index)) => format!("over by entry {index}"),
+            ApprovalState::Stale(StaleReason::Finished(index)) => {
+                format!("finished (entry {index})")
+            }
             ApprovalState::Resolved {
                 verdict,
                 expires_unix_ns,

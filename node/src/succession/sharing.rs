@@ -26,6 +26,7 @@ use tokio::task::spawn_blocking;
 use crate::{
     config::SharedLogs,
     context::{NodeContext, SharingStatus},
+    failure::damage::REPLACE,
     storage::state::{
         EndedLogs, StoreError,
         shared_dir::{MARKER, SharedDir, check_whole},
@@ -122,6 +123,8 @@ impl LogMover {
         };
 
         let damage = damaged.first().map(|(copy, reason)| {
+            // The advice for a node's own state does not apply.
+            let reason = reason.replace(&format!("; {REPLACE}"), "");
             format!(
                 "{} is damaged ({reason}): delete that folder",
                 copy.display()

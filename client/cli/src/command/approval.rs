@@ -254,9 +254,11 @@ async fn show(intent: u64, tenant: &str, connection: &Connection) -> Result<Comm
         .answers()
         .into_iter()
         .map(|answer| ("answer", answer));
+    let resources = request.intent.iter().flat_map(|it| &it.resources);
     let fields = names
         .into_iter()
         .zip(row(&request, call_line(&request)))
+        .chain(resources.map(|it| ("resource", it.uri.clone())))
         .chain(answers);
     let text = facts(Vec::from_iter(fields)) + &details(&request);
     Ok(CommandOutput::new(text, request))

@@ -128,7 +128,7 @@ pub(super) fn lost_entries(loss: &v1::Loss) -> String {
         }
         lost if lost.is_empty() => "none that a known checkpoint covers".to_owned(),
         lost => format!(
-            "{}: entries {} to {}",
+            "at least {}: entries {} to {}",
             lost.end - lost.start,
             lost.start,
             lost.end - 1

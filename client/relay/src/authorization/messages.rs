@@ -125,7 +125,7 @@ fn explanation(answer: &AuthorizationResponse, set: &RuleSet) -> Option<String> 
     let is_refused = answer.verdict == Verdict::Deny && denying.is_empty();
     let (label, deciding) = match answer.verdict {
         Verdict::Deny if is_refused => (
-            "Blocked, because an approver denied the call, until that denial expires",
+            "Blocked, because an approver denied this call",
             needing_approval,
         ),
         Verdict::Deny => ("Blocked", denying),
@@ -227,7 +227,12 @@ pub(super) fn with_values(
     if let Some(first) = values.first().filter(|_| !answer.go) {
         let values: Vec<_> = values.iter().map(ToString::to_string).collect();
         for text in std::iter::once(&mut answer.message).chain(&mut answer.explanation) {
-            *text = format!("{}. {} {text}", values.join("; "), first.remedy());
+            *text = format!(
+                "{}: {}. {}",
+                text.trim_end_matches('.'),
+                values.join("; "),
+                first.remedy()
+            );
         }
     }
     answer

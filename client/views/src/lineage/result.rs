@@ -62,7 +62,8 @@ impl QueryResult {
             .iter()
             .filter_map(|segment| segment.passed_end()?.lost_from());
         if losses.any(|from| self.summary.extent == AnswerExtent::CutShort { list: None, from }) {
-            "entries of the window are lost; what survived is here".to_owned()
+            "entries of the window, or their outcomes, may be lost; what survived is here"
+                .to_owned()
         } else {
             self.query_summary().detail
         }

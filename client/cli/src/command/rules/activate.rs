@@ -146,6 +146,9 @@ pub(super) async fn run(
                     .await?;
             // The signer sees the result first.
             err!("{}", simulate::text(&found, arguments.out.as_deref())?);
+            if let Some(cedar) = arguments.rules.exception.to_cedar()? {
+                super::exception::warn_if_unused(&cedar, &found.report);
+            }
             (found.digest, Some(found))
         }
     };

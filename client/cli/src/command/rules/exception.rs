@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use proofline_proto::{risk::EXCEPTION_PREFIX, units::DAY_NS};
-use proofline_views::{clock::now_ns, describe};
+use proofline_views::{clock::now_ns, describe, rules::simulation::SimulationReport};
 
 const HEADING: &str = "Exception";
 /// Leaves room in an id for its prefix and its digest.
@@ -69,6 +69,18 @@ impl ExceptionArguments {
         Ok(Some(format!(
             "@id({id:?})\n{terms}\n{effect}\npermit(principal, action, resource);\n"
         )))
+    }
+}
+
+/// Warns if the simulation applied no exception whose text this is.
+pub(super) fn warn_if_unused(cedar: &str, simulation: &SimulationReport) {
+    let mut rules = simulation.rules.iter();
+    let own = rules.find(|(id, _)| cedar.starts_with(&format!("@id({id:?})")));
+    if own.is_none_or(|(_, rule)| rule.kept == "0" && rule.added == "0") {
+        errln!(
+            "warning: this exception covers none of the simulated calls, and may have no effect. \
+             `proofline log calls --verdict held --by-risk` names the risks that one can cover"
+        );
     }
 }
 

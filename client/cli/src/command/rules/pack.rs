@@ -69,7 +69,7 @@ pub(crate) struct Selection {
     #[arg(long, value_name = "ID")]
     remove: Vec<String>,
     #[command(flatten)]
-    exception: ExceptionArguments,
+    pub(super) exception: ExceptionArguments,
 }
 
 impl Selection {
