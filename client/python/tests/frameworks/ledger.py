@@ -64,7 +64,7 @@ def calls(conversation):
         rows = list(csv.DictReader(table.splitlines()))
         own = [row for row in rows if row["session"].startswith(conversation)]
         is_complete = any(row["session"] == marker for row in rows) and not any(
-            (row["verdict"], row["outcome"]) == ("allow", "none") for row in own
+            _was_let_through(row) and row["outcome"] == "none" for row in own
         )
         return is_complete and [own]
 
@@ -76,7 +76,7 @@ def allowed(conversation):
 
     Those must be exactly the tools that ran.
     """
-    rows = [row for row in calls(conversation) if row["verdict"] == "allow"]
+    rows = [row for row in calls(conversation) if _was_let_through(row)]
     assert sorted(row["tool"] for row in rows) == sorted(script.ran())
     assert {row["outcome"] for row in rows} <= {"succeeded"}
     return sorted(_brief(row, conversation) for row in rows)
@@ -85,6 +85,12 @@ def allowed(conversation):
 def denied(conversation):
     rows = [row for row in calls(conversation) if row["verdict"] == "deny"]
     return sorted(_brief(row, conversation) for row in rows)
+
+
+def _was_let_through(row):
+    """The retry after an approval is in the row of the call that was held."""
+    is_retried = row["approval"].startswith("approved") and int(row["reports"]) > 1
+    return row["verdict"] == "allow" or is_retried
 
 
 def _brief(row, conversation):
