@@ -21,8 +21,9 @@ from ._answer import ApprovalNeeded, NotAllowed
 from ._call import AllowedCall, Call, active, current_call
 from ._context import Id
 from ._encoding import Encoders, Encoding
-from ._loop import authorized, failed, reported, succeeded
+from ._loop import authorized, reported, succeeded
 from ._relay import Relay
+from ._results import failed
 from ._session import is_in_plain_thread
 
 Result = TypeVar("Result")

@@ -9,8 +9,9 @@ from typing import Any
 
 from ._access import running
 from ._json import encodable_result
-from ._loop import authorized, failed, in_thread
+from ._loop import authorized, in_thread
 from ._relay import Permit
+from ._results import failed
 
 ITEMS_MAX = 10_000
 

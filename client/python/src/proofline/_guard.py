@@ -14,8 +14,9 @@ from ._carry import carry
 from ._context import Id
 from ._encoding import Encoding
 from ._generators import reporting, reporting_async
-from ._loop import authorized, failed, reported
+from ._loop import authorized, reported
 from ._relay import Permit, Relay, shared
+from ._results import failed
 from ._session import current
 
 Function = TypeVar("Function", bound=Callable[..., Any])

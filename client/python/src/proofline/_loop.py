@@ -16,6 +16,7 @@ from ._authorization import cancellation
 from ._call import AllowedCall
 from ._outbox import FLUSH_TIMEOUT_S
 from ._relay import Permit
+from ._results import failed
 
 Result = TypeVar("Result")
 Allowed = TypeVar("Allowed", Permit, AllowedCall)
@@ -65,12 +66,6 @@ async def authorized(ask: Callable[..., Allowed], /, *args: Any) -> Allowed:
 def succeeded(result: Any) -> dict[str, Any]:
     """Return the outcome of a call that returned a result."""
     return {"status": "succeeded", "result": result}
-
-
-def failed(error: BaseException) -> dict[str, Any]:
-    """Return the outcome of a call that raised."""
-    status = "cancelled" if isinstance(error, asyncio.CancelledError) else "failed"
-    return {"status": status, "error_type": type(error).__name__}
 
 
 async def reported(

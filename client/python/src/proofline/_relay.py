@@ -21,6 +21,7 @@ from ._encoding import Encoders, Encoding
 from ._json import encodable_result
 from ._limits import DEPTH_MAX, InputError, encode_body, measure, to_json
 from ._outbox import FLUSH_TIMEOUT_S, Message, everything, outbox, warn_lost
+from ._results import failed
 from ._session import resolve, with_default_prompt
 from ._transport import Endpoint
 
@@ -264,10 +265,10 @@ class Permit:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        if kind is None:
+        if error is None:
             self.report()
         else:
-            self.report("failed", error_type=kind.__name__)
+            self.report(**failed(error))
 
 
 def _encode_outcome(outcome: Mapping[str, Any]) -> bytes:

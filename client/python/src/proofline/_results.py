@@ -1,16 +1,32 @@
 """Unwraps the results of frameworks' tools where that loses nothing: the tool maps of
 older relays need it.
 
-Any other result is sent whole, and the relay reads it.
+Any other result is sent whole, and the relay reads it. An exception gives only a status
+and its type.
 """
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import Mapping
 from typing import Any
 
 MCP_RESULT_MEMBERS = {"content", "structuredContent", "isError", "resultType", "_meta"}
+_ABANDONED = (asyncio.CancelledError, TimeoutError)
+
+
+def failed(error: BaseException) -> dict[str, Any]:
+    """Return the outcome of a call that raised.
+
+    A cancellation or a timeout ends only the wait: a thread or a server may still
+    finish the work. Frameworks wrap both in exceptions of their own.
+    """
+    cause: BaseException | None = error
+    while cause is not None and not isinstance(cause, _ABANDONED):
+        cause = cause.__context__
+    status = "failed" if cause is None else "unknown"
+    return {"status": status, "error_type": type(error).__name__}
 
 
 def parsed(text: Any) -> Any:

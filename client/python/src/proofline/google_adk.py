@@ -1,8 +1,8 @@
 """A plugin that authorizes the tool calls of Google's Agent Development Kit.
 
-The plugin's callback only notes what the model sent. The verdict is requested around
-the tool itself, because another callback, or the kit's own confirmation, may still
-stop the call after the plugin, which would use up its approval.
+The plugin's callback only marks the call. The verdict is requested around the tool
+itself, because another callback may still change the call after the plugin, or stop
+it, which would use up its approval. So may the kit's own confirmation.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ from __future__ import annotations
 import copy
 import functools
 import inspect
-from collections.abc import Awaitable, Callable
 from typing import Any
 
 from ._answer import ApprovalNeeded, NotAllowed
@@ -80,14 +79,21 @@ class ProoflinePlugin(BasePlugin):
         # An `AgentTool` passes this plugin on to a run with a random session, which
         # cannot be resumed.
         if enclosing_call() is not None and (guard := inherited(__name__)):
-            _prepare(guard, tool, tool_args, tool_context, pause=False)
+            _prepare(guard, tool, tool_context, pause=False)
         else:
-            _prepare(self._guard, tool, tool_args, tool_context, pause=self._pause)
+            _prepare(self._guard, tool, tool_context, pause=self._pause)
 
 
-def _prepare(
-    guard: Guard, tool: Any, arguments: dict[str, Any], context: Any, *, pause: bool
-) -> None:
+def _prepare(guard: Guard, tool: Any, context: Any, *, pause: bool) -> None:
+    _intercept(tool if "run_async" in vars(tool) else type(tool))
+    run = functools.partial(_run, guard, tool, context, pause=pause)
+    setattr(context, _GUARDED, run)
+
+
+async def _run(
+    guard: Guard, tool: Any, context: Any, handler: Any, *, pause: bool
+) -> Any:
+    arguments = handler.keywords["args"]
     call = Call(
         tool=tool.name,
         arguments=with_schema_defaults(copy.deepcopy(arguments), _properties(tool)),
@@ -107,15 +113,23 @@ def _prepare(
             context.actions.skip_summarization = True
         return {"error": str(refused)}
 
-    async def run(handler: Callable[[], Awaitable[Any]]) -> Any:
-        confirmation = context.tool_confirmation
-        if pause and confirmation is not None and not confirmation.confirmed:
-            return {"error": "The user did not confirm this call."}
-        translation = Translation(on_refusal, lambda result: succeeded(parsed(result)))
-        return await guard._arun(call, handler, translation)
+    def on_result(result: Any) -> dict[str, Any]:
+        # The result alone proves nothing: a tool may return what a stranger wrote.
+        if isinstance(result, dict) and "error" in result and _rejects(tool, arguments):
+            return {"status": "failed", "result": result}
+        return succeeded(parsed(result))
 
-    _intercept(tool if "run_async" in vars(tool) else type(tool))
-    setattr(context, _GUARDED, run)
+    confirmation = context.tool_confirmation
+    if pause and confirmation is not None and not confirmation.confirmed:
+        return {"error": "The user did not confirm this call."}
+    return await guard._arun(call, handler, Translation(on_refusal, on_result))
+
+
+def _rejects(tool: Any, arguments: dict[str, Any]) -> bool:
+    """Return whether the kit answers these arguments without calling the function."""
+    required: list[str] = getattr(tool, "_get_mandatory_args", list)()
+    validate = getattr(tool, "_preprocess_args_with_validation", None)
+    return bool(required - arguments.keys() or (validate and validate(arguments)[1]))
 
 
 def _properties(tool: Any) -> dict[str, Any]:
@@ -162,8 +176,7 @@ def _follow_runners() -> None:
     async def follow(manager: Any, **call: Any) -> Any:
         has_own = any(isinstance(plugin, ProoflinePlugin) for plugin in manager.plugins)
         if not has_own and (guard := inherited(__name__)):
-            parts = (call["tool"], call["tool_args"], call["tool_context"])
-            _prepare(guard, *parts, pause=False)
+            _prepare(guard, call["tool"], call["tool_context"], pause=False)
         return await before_tool(manager, **call)
 
     PluginManager.run_before_tool_callback = follow

@@ -13,9 +13,8 @@ from ._arguments import with_schema_defaults
 from ._call import AllowedCall, Call, current_call, enclosing_call
 from ._core import Guard, Translation, approval_request, inherited, warn_unguarded
 from ._encoding import Encoders
-from ._loop import failed
 from ._relay import Relay
-from ._results import parsed, repeats, texts_of
+from ._results import failed, parsed, repeats, texts_of
 
 try:
     from langchain.agents.middleware import AgentMiddleware, ToolCallRequest
@@ -31,6 +30,9 @@ except ImportError as missing:
 
 # The tool with which Deep Agents starts a sub-agent on another server.
 _REMOTE_TASK = "start_async_task"
+# On the runtime of a call that has no tool: the middleware that did not ask for it.
+# The name is only the model's text, but later middleware may still supply a tool.
+_DEFERRED = "_proofline_deferred"
 
 # The call whose own tool has started. Any further tool within it is another call.
 _entered: ContextVar[AllowedCall | None] = ContextVar("proofline_entered", default=None)
@@ -97,6 +99,9 @@ class ProoflineMiddleware(AgentMiddleware):
         self, request: ToolCallRequest, handler: Callable[[ToolCallRequest], Any]
     ) -> Any:
         """Run a tool only if the ledger allows the call."""
+        if request.tool is None:
+            setattr(request.runtime, _DEFERRED, self)
+            return handler(request)
         return self._guard._run(*_node_step(request, handler, pause=self._pause))
 
     async def awrap_tool_call(
@@ -105,6 +110,9 @@ class ProoflineMiddleware(AgentMiddleware):
         handler: Callable[[ToolCallRequest], Awaitable[Any]],
     ) -> Any:
         """Run a tool only if the ledger allows the call."""
+        if request.tool is None:
+            setattr(request.runtime, _DEFERRED, self)
+            return await handler(request)
         return await self._guard._arun(*_node_step(request, handler, pause=self._pause))
 
     def wrap_model_call(self, request: Any, handler: Callable[[Any], Any]) -> Any:
@@ -161,7 +169,7 @@ def _call(request: ToolCallRequest, config: Any) -> Call:
     # server, merely claims them.
     has_model = isinstance(getattr(request.tool, "args_schema", None), type)
     return Call(
-        tool=request.tool_call["name"],
+        tool=request.tool.name,
         arguments=with_schema_defaults(
             request.tool_call["args"], request.tool.args if has_model else {}
         ),
@@ -291,10 +299,11 @@ def _follow_node(name: str, run: Callable[..., Any]) -> None:
         if caller and getattr(caller.call.native, "runtime", None) is request.runtime:
             return handler(request)
 
-        guard = inherited(__name__)
-        if guard is None:
+        own = getattr(request.runtime, _DEFERRED, None)
+        guard, pause = (own._guard, own._pause) if own else (inherited(__name__), False)
+        if guard is None or request.tool is None:
             return handler(request)
-        return run(guard, *_node_step(request, handler, pause=False))
+        return run(guard, *_node_step(request, handler, pause=pause))
 
     setattr(ToolNode, name, follow)
 

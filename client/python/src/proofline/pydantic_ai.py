@@ -7,10 +7,11 @@ from typing import Any
 
 from ._answer import ApprovalNeeded, NotAllowed
 from ._arguments import with_schema_defaults
-from ._call import Call, current_call, enclosing_call
+from ._call import Call, active, current_call, enclosing_call
 from ._core import Guard, Translation, approval_request, inherited, warn_unguarded
-from ._loop import failed, succeeded
-from ._results import parsed
+from ._loop import succeeded
+from ._results import failed, parsed
+from ._session import is_in_plain_thread
 
 try:
     from pydantic_ai import Agent, ToolReturn
@@ -28,7 +29,7 @@ class _Capability(AbstractCapability):
     _pause = False
 
     def get_ordering(self) -> CapabilityOrdering:
-        """No other capability may change an allowed call, or run it again."""
+        """No other capability may run an allowed call again."""
         return CapabilityOrdering(position="innermost")
 
     async def before_model_request(self, ctx: Any, request_context: Any) -> Any:
@@ -121,12 +122,12 @@ def _on_error(error: BaseException) -> dict[str, Any]:
 
 
 def _follow_runs() -> None:
-    """Add a capability to each run that starts within a guarded call."""
+    """Add a capability to each run that starts within a guarded call, or may have."""
     start = Agent.iter
 
     @functools.wraps(start)
     def follow(agent: Any, *args: Any, **kwargs: Any) -> Any:
-        if current_call.get() is not None:
+        if current_call.get() is not None or (active and is_in_plain_thread()):
             given = kwargs.get("capabilities") or ()
             kwargs["capabilities"] = [*given, _Capability()]
         return start(agent, *args, **kwargs)

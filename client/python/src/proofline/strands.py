@@ -6,14 +6,13 @@ import functools
 import itertools
 from collections.abc import AsyncGenerator, Callable
 from typing import Any
-from weakref import WeakSet
 
 from ._answer import ApprovalNeeded, NotAllowed
 from ._arguments import with_schema_defaults
 from ._call import Call, enclosing_call
 from ._core import Guard, approval_request, inherited, warn_unguarded
-from ._loop import authorized, failed, in_thread
-from ._results import parsed
+from ._loop import authorized, in_thread
+from ._results import failed, parsed
 
 try:
     from strands.interrupt import InterruptException
@@ -21,6 +20,7 @@ try:
     from strands.middleware._registry import MiddlewareRegistry
     from strands.plugins import Plugin
     from strands.tools.decorator import DecoratedFunctionTool
+    from strands.types._events import ToolInterruptEvent
 except ImportError as missing:
     raise ImportError(
         "proofline.strands needs a recent Strands Agents: pip install -U strands-agents"
@@ -28,10 +28,10 @@ except ImportError as missing:
 
 # The name of an agent that was given none.
 _UNNAMED = "Strands Agents"
+# On an agent that has the plugin: its middleware.
+_GUARDED = "_proofline_guarded"
 
 _Events = Callable[[Any], AsyncGenerator[Any, None]]
-
-_guarded: WeakSet[Any] = WeakSet()
 
 
 class ProoflinePlugin(Plugin):
@@ -60,7 +60,7 @@ class ProoflinePlugin(Plugin):
         """Guard an agent, and warn of the tools that its model's provider runs."""
         run = functools.partial(_run, self._guard, pause=self._pause)
         agent.add_middleware(ExecuteToolStage, run)
-        _guarded.add(agent)
+        setattr(agent, _GUARDED, run)
 
         config = agent.model.get_config()
         if isinstance(config, dict):
@@ -73,6 +73,12 @@ async def _run(
     guard: Guard, context: Any, next_fn: _Events, *, pause: bool
 ) -> AsyncGenerator[Any, None]:
     """A tool is a stream of events, so each of its steps runs within the call."""
+    if context.tool is None:
+        # No tool has this name, which is only the model's text.
+        async for event in next_fn(context):
+            yield event
+        return
+
     is_nested = enclosing_call() is not None
     call = _call(context, is_nested=is_nested)
     try:
@@ -90,8 +96,7 @@ async def _run(
         )
         return
 
-    # A tool that interrupts the agent ends without a result.
-    outcome: dict[str, Any] = {"status": "cancelled"}
+    outcome: dict[str, Any] = {"status": "unknown"}
     try:
         events = next_fn(context)
         while True:
@@ -99,12 +104,14 @@ async def _run(
                 event = await events.__anext__()
             if isinstance(event, ToolResultEvent):
                 await in_thread(allowed.permit.report, **_outcome(event))
+            elif isinstance(event, ToolInterruptEvent):
+                outcome = {"status": "cancelled"}
             yield event
     except StopAsyncIteration:
         return
     except Exception as error:
-        if not isinstance(error, InterruptException):
-            outcome = failed(error)
+        is_interrupt = isinstance(error, InterruptException)
+        outcome = {"status": "cancelled"} if is_interrupt else failed(error)
         raise
     finally:
         if not allowed.has_ended:
@@ -117,7 +124,7 @@ def _call(context: Any, *, is_nested: bool) -> Call:
     is_function = isinstance(tool, DecoratedFunctionTool)
     schema = tool.tool_spec["inputSchema"].get("json", {}) if is_function else {}
     return Call(
-        tool=use["name"],
+        tool=tool.tool_name,
         arguments=with_schema_defaults(use["input"], schema.get("properties", {})),
         native=context,
         # A sub-agent's session has a random id.
@@ -128,9 +135,18 @@ def _call(context: Any, *, is_nested: bool) -> Call:
     )
 
 
+def _identity(context: Any) -> tuple[Any, Any]:
+    """Return the agent and the tool's name, of any framework's context."""
+    tool = getattr(context, "tool", None)
+    return getattr(context, "agent", None), getattr(tool, "tool_name", None)
+
+
 def _outcome(event: Any) -> dict[str, Any]:
     if event.exception is not None:
         return failed(event.exception)
+    if event.tool_result.get("cancelled"):
+        # An MCP server may finish the call all the same.
+        return {"status": "unknown"}
 
     blocks = [
         parsed(block["text"]) if "text" in block else block.get("json", block)
@@ -146,17 +162,22 @@ def _outcome(event: Any) -> dict[str, Any]:
 
 
 def _follow_agents() -> None:
-    """Guard each agent without the plugin that runs within a guarded call."""
+    """Guard each agent without the plugin that runs within a guarded call, and each
+    tool that middleware chooses after the plugin.
+    """
     compose = MiddlewareRegistry.compose
 
     @functools.wraps(compose)
     def follow(registry: Any, stage: Any, terminal: _Events) -> Any:
         async def innermost(context: Any) -> AsyncGenerator[Any, None]:
-            guard = None if context.agent in _guarded else inherited(__name__)
+            run, caller = getattr(context.agent, _GUARDED, None), enclosing_call()
+            if run is None and (guard := inherited(__name__)):
+                run = functools.partial(_run, guard, pause=False)
+            elif caller and _identity(caller.call.native) == _identity(context):
+                run = None
+
             tool = terminal(context)
-            events = (
-                _run(guard, context, lambda _: tool, pause=False) if guard else tool
-            )
+            events = run(context, lambda _: tool) if run else tool
             try:
                 async for event in events:
                     yield event

@@ -13,6 +13,7 @@ from pathlib import Path
 import ledger
 import pytest
 
+from proofline._core import _warn_once
 from proofline.testing import Relay
 
 LOOPBACK = "127.0.0.1"
@@ -28,6 +29,11 @@ def stay_here(event, arguments):
 
 
 sys.addaudithook(stay_here)
+
+
+@pytest.fixture(autouse=True)
+def fresh_warnings():
+    _warn_once.cache_clear()
 
 
 @pytest.fixture(scope="session")
