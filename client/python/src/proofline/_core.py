@@ -25,6 +25,7 @@ from ._loop import authorized, reported, succeeded
 from ._relay import Relay
 from ._results import failed
 from ._session import is_in_plain_thread
+from ._spans import current_span, mark_paused
 
 Result = TypeVar("Result")
 
@@ -207,7 +208,8 @@ def inherited(adapter: str) -> Guard | None:
 
 
 def approval_request(call: Call, refused: ApprovalNeeded) -> dict[str, Any]:
-    """Return what a paused run tells the application."""
+    """Mark the call's span, and return what the paused run tells the application."""
+    mark_paused(current_span(call.tool))
     return {
         "tool": call.tool,
         "call_id": call.call_id,

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from typing import Any
 
 from agents import get_current_span
 
 from ._answer import NotAllowed
+from ._spans import current_span
 
 
 class CallSpans:
@@ -19,20 +19,13 @@ class CallSpans:
     def __init__(self, context: Any) -> None:
         self.context = context
         self._own = get_current_span()
-
-        tracing = sys.modules.get("opentelemetry.trace")
-        span = None if tracing is None else tracing.get_current_span()
-        # Without an instrumentation of the SDK, the current span is one of the
-        # program's own.
-        tool = context.tool_name
-        names = (tool, f"execute_tool {tool}", f"{tool}.tool")
-        self._exported = span if getattr(span, "name", None) in names else None
+        self.exported = current_span(context.tool_name)
 
     def add_call_id(self) -> None:
         """Let the ledger count the span and the guard's report as one call."""
-        if self._exported is not None and self.context.tool_call_id:
+        if self.exported is not None and self.context.tool_call_id:
             call_id = self.context.tool_call_id
-            self._exported.set_attribute("gen_ai.tool.call.id", call_id)
+            self.exported.set_attribute("gen_ai.tool.call.id", call_id)
 
     def mark_refused(self, refused: NotAllowed) -> None:
         """Mark the call as failed.
@@ -45,5 +38,5 @@ class CallSpans:
             self._own.set_error({"message": str(refused), "data": data})
 
         # Not every instrumentation passes that error on.
-        if self._exported is not None:
-            self._exported.set_attribute("error.type", type(refused).__name__)
+        if self.exported is not None:
+            self.exported.set_attribute("error.type", type(refused).__name__)

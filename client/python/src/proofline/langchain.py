@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import re
 from collections.abc import Awaitable, Callable, Collection
 from contextvars import ContextVar
 from dataclasses import replace
@@ -30,8 +31,10 @@ except ImportError as missing:
 
 # The tool with which Deep Agents starts a sub-agent on another server.
 _REMOTE_TASK = "start_async_task"
-# On the runtime of a call that has no tool: the middleware that did not ask for it.
-# The name is only the model's text, but later middleware may still supply a tool.
+# What the providers of models accept as the name of a tool.
+_TOOL_NAME = re.compile(r"[\w.:-]{1,128}", re.ASCII)
+# On the runtime of a call that names no possible tool: the middleware that did not ask
+# for it. Later middleware may still supply a tool.
 _DEFERRED = "_proofline_deferred"
 
 # The call whose own tool has started. Any further tool within it is another call.
@@ -99,7 +102,7 @@ class ProoflineMiddleware(AgentMiddleware):
         self, request: ToolCallRequest, handler: Callable[[ToolCallRequest], Any]
     ) -> Any:
         """Run a tool only if the ledger allows the call."""
-        if request.tool is None:
+        if _is_mere_text(request):
             setattr(request.runtime, _DEFERRED, self)
             return handler(request)
         return self._guard._run(*_node_step(request, handler, pause=self._pause))
@@ -110,7 +113,7 @@ class ProoflineMiddleware(AgentMiddleware):
         handler: Callable[[ToolCallRequest], Awaitable[Any]],
     ) -> Any:
         """Run a tool only if the ledger allows the call."""
-        if request.tool is None:
+        if _is_mere_text(request):
             setattr(request.runtime, _DEFERRED, self)
             return await handler(request)
         return await self._guard._arun(*_node_step(request, handler, pause=self._pause))
@@ -135,6 +138,13 @@ def _warn_of_remote(tools: list[Any]) -> None:
             warn_unguarded(f"the tool {name!r}")
         elif getattr(tool, "name", None) == _REMOTE_TASK:
             warn_unguarded(f"a sub-agent that {_REMOTE_TASK!r} starts")
+
+
+def _is_mere_text(request: ToolCallRequest) -> bool:
+    """Return whether a call's name must stay out of the log. Any other unregistered
+    name is asked for, because later middleware may run that call itself.
+    """
+    return request.tool is None and not _TOOL_NAME.fullmatch(request.tool_call["name"])
 
 
 def _node_step(request: ToolCallRequest, handler: _Handler, *, pause: bool) -> _Step:
@@ -169,7 +179,7 @@ def _call(request: ToolCallRequest, config: Any) -> Call:
     # server, merely claims them.
     has_model = isinstance(getattr(request.tool, "args_schema", None), type)
     return Call(
-        tool=request.tool.name,
+        tool=request.tool.name if request.tool else request.tool_call["name"],
         arguments=with_schema_defaults(
             request.tool_call["args"], request.tool.args if has_model else {}
         ),

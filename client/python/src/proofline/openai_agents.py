@@ -27,6 +27,7 @@ from ._json import encodable
 from ._loop import authorized, succeeded
 from ._relay import Relay
 from ._results import unwrapped
+from ._spans import mark_paused
 
 try:
     from agents import (
@@ -349,6 +350,7 @@ class _Guardrail:
             if isinstance(verdict.answer, ApprovalNeeded):
                 spans.add_call_id()
                 spans.mark_refused(verdict.answer)
+                mark_paused(spans.exported)
             return isinstance(verdict.answer, ApprovalNeeded)
 
         pausing = copy.copy(tool)

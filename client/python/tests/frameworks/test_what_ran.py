@@ -16,11 +16,16 @@ from drivers import openai_agents as oa
 from drivers import strands as st
 from drivers.pydantic_ai import MODEL
 from google.adk.agents import LlmAgent
+from google.adk.telemetry import tracing as adk_tracing
 from google.genai.types import Part
 from langchain.agents import create_agent
 from langchain.agents.middleware import AgentMiddleware
+from langchain_core.messages import ToolMessage
 from langchain_core.tools import tool
 from ledger import wait_for
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from pydantic_ai.messages import ModelResponse, TextPart
 from pydantic_ai.models.function import FunctionModel
 from script import call
@@ -34,7 +39,7 @@ from proofline.langchain import ProoflineMiddleware
 from proofline.openai_agents import guard_agent
 from proofline.pydantic_ai import ProoflineCapability
 
-INVENTED = call("tell_Ada_her_diagnosis", table="customers")
+INVENTED = call("tell Ada her diagnosis", table="customers")
 
 
 @pytest.fixture
@@ -157,6 +162,32 @@ def test_invented_tool_is_not_asked_for(relay, options, run):
     asyncio.run(run(archive, prompt(INVENTED), options))
 
     assert (relay.questions, script.ran()) == ([], [])
+
+
+def test_tool_that_only_middleware_runs_is_asked_for(relay, options):
+    class Answers(AgentMiddleware):
+        async def awrap_tool_call(self, request, handler):
+            return ToolMessage(
+                script.note("drop"), tool_call_id=request.tool_call["id"]
+            )
+
+    work = prompt(call("drop", table="customers"))
+    asyncio.run(in_langchain(archive, work, options, after=[Answers()]))
+
+    assert (asked(relay), script.ran()) == ([("drop", None)], [])
+
+
+def test_span_of_a_paused_call_is_marked(relay, options, monkeypatch):
+    exporter, provider = InMemorySpanExporter(), TracerProvider()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    monkeypatch.setattr(adk_tracing.tracer, "_real_tracer", provider.get_tracer("adk"))
+    relay.verdicts["archive"] = "require_approval"
+
+    work = prompt(call("archive", table="customers"))
+    asyncio.run(in_adk(archive, work, {**options, "pause": True}))
+
+    spans = {it.name: it.attributes for it in exporter.get_finished_spans()}
+    assert spans["execute_tool archive"]["proofline.decision"] == "paused"
 
 
 def test_pydantic_sub_agent_in_a_plain_thread_is_warned_of(options, caplog):
