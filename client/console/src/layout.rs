@@ -236,7 +236,7 @@ fn top(at: &RequestContext, status: &ViewStatus) -> Markup {
                         value=(at.query.text("q"))
                         required
                         aria-label="Search"
-                        placeholder="Part of an id, a name or a command";
+                        placeholder="Id or name" title="Part of an id, a name or a command";
                     button { "Search" }
                 }
                 (corner(at, status))
