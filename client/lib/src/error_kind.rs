@@ -75,6 +75,18 @@ pub trait OperationError: std::error::Error {
     fn call(&self) -> Option<&CallError>;
 }
 
+/// Implements [`OperationError::call`] for an error whose only failed call is its variant `Call`.
+macro_rules! call_of_variant {
+    () => {
+        fn call(&self) -> Option<&CallError> {
+            match self {
+                Self::Call(call) => Some(call),
+                _ => None,
+            }
+        }
+    };
+}
+
 impl OperationError for CallError {
     fn kind(&self) -> ErrorKind {
         match self.refusal() {
@@ -146,13 +158,7 @@ impl OperationError for BackupError {
         }
     }
 
-    fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self {
-            Some(call)
-        } else {
-            None
-        }
-    }
+    call_of_variant!();
 }
 
 impl OperationError for CommandError {
@@ -166,14 +172,8 @@ impl OperationError for CommandError {
         }
     }
 
-    fn call(&self) -> Option<&CallError> {
-        // A command whose fate is unknown may have taken effect, so it is more than a failed call.
-        if let Self::Call(call) = self {
-            Some(call)
-        } else {
-            None
-        }
-    }
+    // A command whose fate is unknown may have taken effect, so it is more than a failed call.
+    call_of_variant!();
 }
 
 impl OperationError for EvidenceExportError {
@@ -208,13 +208,7 @@ impl OperationError for ExportError {
         self.call().map_or(ErrorKind::Failed, CallError::kind)
     }
 
-    fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self {
-            Some(call)
-        } else {
-            None
-        }
-    }
+    call_of_variant!();
 }
 
 impl OperationError for HeldError {
@@ -232,13 +226,7 @@ impl OperationError for HeldError {
         }
     }
 
-    fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self {
-            Some(call)
-        } else {
-            None
-        }
-    }
+    call_of_variant!();
 }
 
 impl OperationError for LineageError {
@@ -251,13 +239,7 @@ impl OperationError for LineageError {
         }
     }
 
-    fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self {
-            Some(call)
-        } else {
-            None
-        }
-    }
+    call_of_variant!();
 }
 
 impl OperationError for MembershipError {
@@ -278,13 +260,7 @@ impl OperationError for MembershipError {
         }
     }
 
-    fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self {
-            Some(call)
-        } else {
-            None
-        }
-    }
+    call_of_variant!();
 }
 
 impl OperationError for PrivacyError {
@@ -292,13 +268,7 @@ impl OperationError for PrivacyError {
         self.call().map_or(ErrorKind::Failed, CallError::kind)
     }
 
-    fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self {
-            Some(call)
-        } else {
-            None
-        }
-    }
+    call_of_variant!();
 }
 
 impl OperationError for PayloadError {
@@ -309,13 +279,7 @@ impl OperationError for PayloadError {
         }
     }
 
-    fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self {
-            Some(call)
-        } else {
-            None
-        }
-    }
+    call_of_variant!();
 }
 
 impl OperationError for ProofError {
@@ -324,13 +288,7 @@ impl OperationError for ProofError {
             .map_or_else(|| ErrorKind::of(self.outcome()), CallError::kind)
     }
 
-    fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self {
-            Some(call)
-        } else {
-            None
-        }
-    }
+    call_of_variant!();
 }
 
 impl OperationError for ProposeError {
@@ -357,13 +315,7 @@ impl OperationError for PolicyDerivationError {
             .map_or_else(|| ErrorKind::of(self.outcome()), CallError::kind)
     }
 
-    fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self {
-            Some(call)
-        } else {
-            None
-        }
-    }
+    call_of_variant!();
 }
 
 impl OperationError for TileArchiveError {
@@ -381,11 +333,5 @@ impl OperationError for TileArchiveError {
         }
     }
 
-    fn call(&self) -> Option<&CallError> {
-        if let Self::Call(call) = self {
-            Some(call)
-        } else {
-            None
-        }
-    }
+    call_of_variant!();
 }

@@ -28,33 +28,27 @@ struct Arguments {
     command: Command,
 }
 
+#[derive(Debug, clap::Args)]
+struct ConfigFile {
+    /// Configuration file, see docs/reference/configuration.md#relay
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "PROOFLINE_RELAY_CONFIG",
+        default_value = "/etc/proofline/relay.toml"
+    )]
+    config: PathBuf,
+}
+
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Serve until SIGTERM
     #[command(after_help = "Example:\n  \
                             proofline-relay run --config /etc/proofline-relay/relay.toml")]
-    Run {
-        /// Configuration file, see docs/reference/configuration.md#relay
-        #[arg(
-            long,
-            value_name = "FILE",
-            env = "PROOFLINE_RELAY_CONFIG",
-            default_value = "/etc/proofline/relay.toml"
-        )]
-        config: PathBuf,
-    },
+    Run(ConfigFile),
     /// Check the configuration, and say what it does not record
     #[command(after_help = "Example:\n  proofline-relay check --config relay.toml")]
-    Check {
-        /// Configuration file, see docs/reference/configuration.md#relay
-        #[arg(
-            long,
-            value_name = "FILE",
-            env = "PROOFLINE_RELAY_CONFIG",
-            default_value = "/etc/proofline/relay.toml"
-        )]
-        config: PathBuf,
-    },
+    Check(ConfigFile),
     /// Take over with a data directory that is out of date, and keep only the events that the
     /// ledger lacks
     ///
@@ -64,16 +58,7 @@ enum Command {
     #[command(after_help = "Example:\n  \
                       sudo -u proofline-relay proofline-relay recover --config \
                       /etc/proofline-relay/relay.toml")]
-    Recover {
-        /// Configuration file, see docs/reference/configuration.md#relay
-        #[arg(
-            long,
-            value_name = "FILE",
-            env = "PROOFLINE_RELAY_CONFIG",
-            default_value = "/etc/proofline/relay.toml"
-        )]
-        config: PathBuf,
-    },
+    Recover(ConfigFile),
     /// Print the hook settings for a coding agent, and what they do not cover. `proofline connect`
     /// installs them
     #[command(after_help = "Example:\n  \
@@ -98,9 +83,9 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     let ended = match Arguments::parse().command {
-        Command::Run { config } => serve(&config).map(|()| ExitCode::SUCCESS),
-        Command::Check { config } => check_file(&config).map(|()| ExitCode::SUCCESS),
-        Command::Recover { config } => take_over(&config).map(|()| ExitCode::SUCCESS),
+        Command::Run(ConfigFile { config }) => serve(&config).map(|()| ExitCode::SUCCESS),
+        Command::Check(ConfigFile { config }) => check_file(&config).map(|()| ExitCode::SUCCESS),
+        Command::Recover(ConfigFile { config }) => take_over(&config).map(|()| ExitCode::SUCCESS),
         Command::Setup(arguments) => setup(&arguments).map(|()| ExitCode::SUCCESS),
         Command::Hook(arguments) => Ok(run_hook(&arguments)),
         Command::Mcp(arguments) => run_mcp_proxy(arguments),

@@ -79,13 +79,7 @@ fn decided(
 }
 
 fn rules(decision: &ProposalDecision) -> String {
-    let why = decided("", Verdict::Deny, decision, String::new()).why;
-    let rules: Vec<_> = why.into_iter().map(|finding| finding.rule).collect();
-    if rules.is_empty() {
-        "the ledger".to_owned()
-    } else {
-        rules.join(", ")
-    }
+    decided("", Verdict::Deny, decision, String::new()).rules()
 }
 
 /// Adds the explanation, unless it would say no more than the message.

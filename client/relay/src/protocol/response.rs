@@ -73,6 +73,14 @@ impl AuthorizationResponse {
         }
     }
 
+    /// Names the rules that decided.
+    pub(crate) fn rules(&self) -> String {
+        match self.why.as_slice() {
+            [] => "the ledger".to_owned(),
+            why => Vec::from_iter(why.iter().map(|it| it.rule.as_str())).join(", "),
+        }
+    }
+
     /// Says who can let a held call run, and how.
     pub(crate) fn remedy(&self) -> String {
         // An earlier release stored no command.

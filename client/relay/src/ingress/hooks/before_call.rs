@@ -92,17 +92,7 @@ pub(super) fn request_of(
 
 /// Explains to the model and the user why a call is stopped, and what to do next.
 pub(super) fn denial_message(answer: &AuthorizationResponse) -> String {
-    let rules: Vec<_> = answer
-        .why
-        .iter()
-        .map(|finding| finding.rule.as_str())
-        .collect();
-    let rules = if rules.is_empty() {
-        "the ledger".to_owned()
-    } else {
-        rules.join(", ")
-    };
-
+    let rules = answer.rules();
     let explanation = answer
         .explanation
         .as_ref()

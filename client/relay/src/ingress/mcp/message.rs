@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::protocol::{
     json_scan::JsonScanner,
     request,
-    response::{AuthorizationResponse, Finding, Verdict},
+    response::{AuthorizationResponse, Verdict},
 };
 
 const TOOL_CALL: &str = "tools/call";
@@ -225,16 +225,7 @@ pub(super) fn error(id: &Value, code: i32, why: &str) -> Value {
 
 /// Tells the model why a call was not made, and what can be done about it.
 pub(super) fn denial_message(tool: &str, answer: &AuthorizationResponse) -> String {
-    let rules: Vec<_> = answer
-        .why
-        .iter()
-        .map(|Finding { rule, .. }| rule.as_str())
-        .collect();
-    let rules = if rules.is_empty() {
-        "the ledger".to_owned()
-    } else {
-        rules.join(", ")
-    };
+    let rules = answer.rules();
     let explanation = answer
         .explanation
         .as_ref()
@@ -283,7 +274,7 @@ mod tests {
     use super::*;
 
     fn answer(verdict: Verdict) -> AuthorizationResponse {
-        let why = vec![Finding {
+        let why = vec![crate::protocol::response::Finding {
             rule: "refunds".to_owned(),
             severity: "high".to_owned(),
         }];
