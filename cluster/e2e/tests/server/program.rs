@@ -170,7 +170,7 @@ impl Place {
     async fn type_what_is_printed(&self, said: &str) {
         self.record(said).await;
         let (_, told) = self.typed(printed(said, "rules activate")).await;
-        assert!(told.contains("events judged"), "{told}");
+        assert!(told.contains("judged, each by itself"), "{told}");
         let profile = self.cluster().join("clients/admin.toml");
         let (rules, _) = self
             .typed(&format!(
