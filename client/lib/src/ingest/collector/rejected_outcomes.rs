@@ -27,8 +27,12 @@ impl RejectedOutcomes {
         let entries = receipt.events.iter().zip(receipt.first_index..);
 
         for (intent, (event, index)) in intents.iter().zip(entries) {
-            // The log has a duplicate's outcome already.
-            if event.rejection == 0 || event.rejection() == v1::RejectionReason::Duplicate {
+            // The log has this outcome already, or one of the same request that says as much.
+            let is_known = matches!(
+                event.rejection(),
+                v1::RejectionReason::Duplicate | v1::RejectionReason::IdReused
+            );
+            if event.rejection == 0 || is_known {
                 continue;
             }
 
