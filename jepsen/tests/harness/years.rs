@@ -372,12 +372,8 @@ fn all_disks_are_lost(years: &mut Years) {
     years
         .machines
         .run("alice", "proofline cluster backup backup");
-    assert!(
-        !years
-            .machines
-            .status_with("0 hours ago")
-            .contains("warning")
-    );
+    let status = years.machines.status_with("0 hours ago");
+    assert!(!status.contains("warning"), "{status}");
     assert_eq!(
         fs::metadata(years.machines.file("backup/genesis.bin"))
             .unwrap()

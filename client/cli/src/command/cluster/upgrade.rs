@@ -17,9 +17,6 @@ use crate::{
     output::CommandOutput,
 };
 
-/// Two apply versions whose entries have the same fields.
-const SAME_FORMAT: (u32, u32) = (5, 6);
-
 #[derive(Debug, Args)]
 #[command(after_help = "\
 This cannot be undone: older releases cannot open the log afterwards. `proofline cluster status` shows the version in force.
@@ -67,12 +64,7 @@ pub(super) async fn run(
     }
     let clients = older_clients::read(connection).await;
     let risk = format!("may not read apply version {to}");
-
-    // Whatever reads the log now also reads a version that changes no format.
-    let in_force = proofline_views::rules::apply_version(&connection.with_short_timeout()).await;
-    let keeps_format = in_force.is_ok_and(|it| it >= to || (it, to) == SAME_FORMAT);
-    let is_older = |it: &v1::ClientStatus| !keeps_format && it.apply_version_known < to;
-    let has_older = older_clients::warn(&clients, &risk, is_older);
+    let has_older = older_clients::warn(&clients, &risk, |it| it.apply_version_known < to);
     errln!("note: not checked: the auditors' verifiers, and the other steps in CHANGELOG.md");
     if has_older && !arguments.yes {
         older_clients::confirm()?;

@@ -355,8 +355,15 @@ impl Play {
         match open {
             None => {
                 erase(&self.stage, EXIT_DEFERRED);
+                let child = format!("{session}-child");
+                let subject = if self.truth(tenant).children.contains(&child) {
+                    format!("{session}, {child}")
+                } else {
+                    session.clone()
+                };
                 self.truth(tenant).erasures.push(Erasure {
                     session: session.clone(),
+                    subject,
                     requested_ns: now_unix_ns(),
                     hold_released_ns: None,
                     erased_ns: None,
@@ -390,6 +397,7 @@ impl Play {
 
         for number in 0..=self.below(4) {
             let session = if number > 0 && self.below(3) == 0 {
+                self.truth(tenant).children.push(child.id.clone());
                 &child
             } else {
                 &root

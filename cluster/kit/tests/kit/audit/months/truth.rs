@@ -103,6 +103,8 @@ pub(super) struct Access {
 #[derive(Clone, Debug)]
 pub(super) struct Erasure {
     pub(super) session: String,
+    /// The session, and its sub-agent if it had one.
+    pub(super) subject: String,
     pub(super) requested_ns: u64,
     pub(super) hold_released_ns: Option<u64>,
     pub(super) erased_ns: Option<u64>,
@@ -118,6 +120,8 @@ pub(super) struct Truth {
     pub(super) containments: Vec<Containment>,
     pub(super) incidents: Vec<Incident>,
     pub(super) erasures: Vec<Erasure>,
+    /// The sessions of sub-agents.
+    pub(super) children: Vec<String>,
     pub(super) changes_ns: Vec<u64>,
     /// Each is for all time.
     pub(super) sign_offs: Vec<(&'static str, u64)>,
@@ -398,9 +402,9 @@ impl Truth {
                 && it.erased_ns.is_none_or(|at_ns| at_ns >= month.start_ns)
         };
         let row = |it: &Erasure| match (is_past(it.erased_ns), is_past(it.hold_released_ns)) {
-            (true, _) => format!("{}|erased", it.session),
-            (false, true) => format!("{}|waits for a new command", it.session),
-            (false, false) => format!("{}|waits for the hold", it.session),
+            (true, _) => format!("{}|erased", it.subject),
+            (false, true) => format!("{}|waits for a new command", it.subject),
+            (false, false) => format!("{}|waits for the hold", it.subject),
         };
         self.erasures.iter().filter(lasts).map(row).collect()
     }
