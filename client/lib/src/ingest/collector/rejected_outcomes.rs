@@ -1,9 +1,9 @@
-//! The outcomes that the ledger has rejected, until their reporters ask. A lane delivers an outcome in
-//! the background, so its receipt reaches no caller.
+//! Tells reporters that the ledger has rejected their outcomes. A lane delivers an outcome in the
+//! background, so its receipt reaches no caller.
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use proofline_proto::{Reason, v1};
@@ -13,17 +13,26 @@ use crate::{
     ingest::{append_error::AppendError, journal::Submission},
 };
 
-/// Nobody asks about an outcome that was reported in the background.
-const KEPT_MAX: usize = 1024;
-
-/// By the submission of the intent.
+/// Has a row for each reporter that waits, by the submission of its intent.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RejectedOutcomes(Arc<Mutex<BTreeMap<Submission, Refusal>>>);
+pub(crate) struct RejectedOutcomes(Arc<Mutex<BTreeMap<Submission, Option<Refusal>>>>);
+
+/// A reporter's row, which is removed on drop.
+pub(crate) struct OutcomeWatch {
+    rejected: RejectedOutcomes,
+    intent: Submission,
+}
 
 impl RejectedOutcomes {
+    /// Call it before the outcome is sent.
+    pub(crate) fn watch(&self, intent: Submission) -> OutcomeWatch {
+        self.rows().insert(intent, None);
+        let rejected = self.clone();
+        OutcomeWatch { rejected, intent }
+    }
+
     /// Reads the receipt of a batch that begins with the outcomes of these intents.
     pub(super) fn note(&self, intents: &[Submission], receipt: &v1::AppendResponse) {
-        let mut rejected = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let entries = receipt.events.iter().zip(receipt.first_index..);
 
         for (intent, (event, index)) in intents.iter().zip(entries) {
@@ -47,17 +56,51 @@ impl RejectedOutcomes {
                 values: [("rejection_index".to_owned(), index.to_string())].into(),
                 retry_after: None,
             };
-            rejected.insert(*intent, refusal);
-            if rejected.len() > KEPT_MAX {
-                rejected.pop_first();
+            if let Some(row) = self.rows().get_mut(intent) {
+                *row = Some(refusal);
             }
         }
     }
 
-    /// Fails if the delivered outcome of this intent was rejected.
-    pub(crate) fn check(&self, intent: Submission) -> Result<(), AppendError> {
-        let mut rejected = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let refusal = rejected.remove(&intent);
+    fn rows(&self) -> MutexGuard<'_, BTreeMap<Submission, Option<Refusal>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl OutcomeWatch {
+    /// Fails if the delivered outcome was rejected.
+    pub(crate) fn check(self) -> Result<(), AppendError> {
+        let refusal = self.rejected.rows().remove(&self.intent).flatten();
         refusal.map_or(Ok(()), |it| Err(CallError::Refused(it).into()))
+    }
+}
+
+impl Drop for OutcomeWatch {
+    fn drop(&mut self) {
+        self.rejected.rows().remove(&self.intent);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_waiting_reporter_learns_of_its_rejection() {
+        let rejected = RejectedOutcomes::default();
+        let intents = Vec::from_iter((0..5_000).map(Submission));
+        let mut watches = Vec::from_iter(intents.iter().skip(1).map(|it| rejected.watch(*it)));
+        watches.pop();
+
+        let mut event = v1::EventReceipt::default();
+        event.set_rejection(v1::RejectionReason::SessionSealed);
+        let receipt = v1::AppendResponse {
+            events: vec![event; intents.len()],
+            ..Default::default()
+        };
+        rejected.note(&intents, &receipt);
+
+        assert!(watches.into_iter().all(|watch| watch.check().is_err()));
+        assert!(rejected.rows().is_empty());
     }
 }

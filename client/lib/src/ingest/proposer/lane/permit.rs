@@ -92,14 +92,14 @@ impl Permit {
     ) -> impl Future<Output = Result<(), AppendError>> + use<> {
         self.status_on_drop = None;
 
+        let watch = self.lane.rejected_outcomes.watch(self.submission);
         let (sender, first_attempt) = oneshot::channel();
         self.lane
             .deliver(&Handle::current(), self.pending(outcome), Some(sender));
 
-        let (rejected, intent) = (self.lane.rejected_outcomes.clone(), self.submission);
         async move {
             first_attempt.await.unwrap_or(Err(AppendError::NotOpen))?;
-            rejected.check(intent)
+            watch.check()
         }
     }
 
