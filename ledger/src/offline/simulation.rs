@@ -20,6 +20,8 @@ use crate::storage::store::{MapStore, WritableStore};
 
 /// Example entries kept per rule difference.
 const EXAMPLES_MAX: usize = 10;
+/// How many of the newest calls are remembered for their further reports.
+const FIRST_REPORTS_MAX: usize = 200_000;
 
 /// The differences between the candidate and the log for one rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -101,6 +103,13 @@ impl<'a, S: WritableStore> Simulation<'a, S> {
     pub fn finish(self) -> (u64, BTreeMap<String, RuleDifference>) {
         self.comparison.finish()
     }
+
+    /// Returns the comparison, which can also say what it left out.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_comparison(self) -> RuleComparison<'a> {
+        self.comparison
+    }
 }
 
 /// Compares a candidate with the recorded findings of events whose facts are given. It needs no
@@ -111,6 +120,9 @@ pub struct RuleComparison<'a> {
     differences: BTreeMap<String, RuleDifference>,
     judged: u64,
     first_reports: BTreeMap<u64, FirstReport>,
+    /// Further reports that were not compared in full, because their first one is not known.
+    #[doc(hidden)]
+    pub without_first_report: u64,
 }
 
 /// What the further reports of a call take over from its first.
@@ -133,6 +145,7 @@ impl<'a> RuleComparison<'a> {
                 .collect(),
             judged: 0,
             first_reports: BTreeMap::new(),
+            without_first_report: 0,
         }
     }
 
@@ -189,6 +202,9 @@ impl<'a> RuleComparison<'a> {
                     simulated: simulated.clone(),
                 };
                 self.first_reports.insert(core.index, first);
+                if self.first_reports.len() > FIRST_REPORTS_MAX {
+                    self.first_reports.pop_first();
+                }
             } else {
                 simulated = self.of_further_report(event, decision, &recorded, simulated);
             }
@@ -213,7 +229,7 @@ impl<'a> RuleComparison<'a> {
     /// Returns the findings that a further report of a call would get, given the rules that `fire` on
     /// its own facts. Without the first report, only a rule that the candidate lacks is a difference.
     fn of_further_report(
-        &self,
+        &mut self,
         event: &v1::Event,
         decision: &v1::Decision,
         recorded: &BTreeSet<String>,
@@ -221,6 +237,7 @@ impl<'a> RuleComparison<'a> {
     ) -> BTreeSet<String> {
         let rules = || self.candidate.rules();
         let Some(first) = self.first_reports.get(&decision.same_call_as) else {
+            self.without_first_report += 1;
             let kept = rules().filter(|rule| recorded.contains(&rule.id));
             return kept.map(|rule| rule.id.clone()).collect();
         };

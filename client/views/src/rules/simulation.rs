@@ -15,7 +15,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    basis::WithBasis, connection::Connection, json::Document, temporary_store::TemporaryStore,
+    basis::WithBasis, connection::Connection, describe, json::Document,
+    temporary_store::TemporaryStore,
 };
 
 /// The file of a simulation. An activation signs its digest. Numbers are decimal strings.
@@ -100,7 +101,7 @@ pub async fn simulate(
         candidate,
         from..to,
         &checkpoint,
-        simulation.finish(),
+        simulation.into_comparison(),
         connection,
     )
 }
@@ -214,13 +215,7 @@ pub async fn simulate_recent(
         progress(read, facts.len() as u64);
     }
 
-    result(
-        candidate,
-        window,
-        &checkpoint,
-        comparison.finish(),
-        connection,
-    )
+    result(candidate, window, &checkpoint, comparison, connection)
 }
 
 fn entries_in_ended_logs(connection: &Connection) -> Result<u64> {
@@ -270,9 +265,18 @@ fn result(
         end: to,
     }: Range<u64>,
     checkpoint: &VerifiedCheckpoint,
-    (events, rules): (u64, BTreeMap<String, RuleDifference>),
+    comparison: RuleComparison<'_>,
     connection: &Connection,
 ) -> Result<WithBasis<SimulationResult>> {
+    if comparison.without_first_report > 0 {
+        connection.warn(&format!(
+            "new and changed rules were not tried on {}: the call's first report is before the \
+             window, or too long ago",
+            describe::count(comparison.without_first_report, "further report")
+        ));
+    }
+
+    let (events, rules) = comparison.finish();
     let report = SimulationReport {
         schema: SimulationResult::SCHEMA.to_owned(),
         origin: connection.profile.origin.clone(),

@@ -81,6 +81,17 @@ when {{ context.vantage == "{vantage}" && context.tool like "*{id}*" }};
         }
     }
 
+    // Only a window that begins between the reports of a call leaves one untried.
+    for (from, is_cut) in [(entries[12], false), (entries[13], true)] {
+        let line = format!("rules simulate ./candidate.cedar --from {from}");
+        let said = told(&scene.stage.run("admin", &line));
+        assert_eq!(
+            said.contains("not tried on 1 further report"),
+            is_cut,
+            "{said}"
+        );
+    }
+
     // A rule that is taken out loses each finding that it had.
     let (all, fewer) = (simulate(&rules, ""), simulate(&rules[..3], ""));
     let id = &rules[3].0;
