@@ -59,20 +59,22 @@ pub(super) fn describe(backup: &BackupReader, payloads: &RestoredPayloads) -> St
     lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
+/// Warns if the shared directory shows that the backup's last log has ended since.
 fn ended_since(backup: &BackupReader) -> Option<String> {
-    let origin = backup
-        .heads
-        .last()?
-        .checkpoint
-        .split(|it| *it == b'\n')
-        .next()?;
-    let origin = str::from_utf8(origin).ok()?;
-    backup.shared.as_ref()?.has_origin(origin).then(|| {
-        format!(
+    let note = String::from_utf8_lossy(&backup.heads.last()?.checkpoint);
+    let origin = note.lines().next()?;
+
+    match backup.shared.as_ref()?.has_origin(origin) {
+        Ok(false) => None,
+        Ok(true) => Some(format!(
             "WARNING: the shared directory has {origin} as an ended log, so the ledger continued \
              after this backup. Look for a newer backup."
-        )
-    })
+        )),
+        Err(error) => Some(format!(
+            "WARNING: could not check whether the ledger continued after this backup, because the \
+             shared directory cannot be read: {error}"
+        )),
+    }
 }
 
 fn skipped_logs(backup: &BackupReader) -> Option<String> {

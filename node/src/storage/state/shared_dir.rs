@@ -129,16 +129,21 @@ impl SharedDir {
     }
 
     /// Returns whether a log with this origin has ended, and a node has begun to copy it.
-    pub(crate) fn has_origin(&self, origin: &str) -> bool {
+    pub(crate) fn has_origin(&self, origin: &str) -> io::Result<bool> {
         let is_root = |rest: &str| rest.len() == 64 && hex::decode(rest).is_ok();
         let prefix = folder_prefix(origin);
-        let mut entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
-        entries.any(|it| {
-            it.file_name()
+
+        for entry in fs::read_dir(&self.0)? {
+            let name = entry?.file_name();
+            if name
                 .to_string_lossy()
                 .strip_prefix(&prefix)
                 .is_some_and(is_root)
-        })
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn folders(&self, end: &v1::Predecessor, is_finished: bool) -> io::Result<Vec<PathBuf>> {

@@ -481,6 +481,12 @@ async fn check(
         errln!("{}", continuation_warning(segment));
     }
 
+    // An older copy never had the manifests of the later logs.
+    let is_outdated = found.lacks_known_log && reach.is_older_copy();
+    if is_outdated {
+        found.missing.remove(0);
+    }
+
     // The entries say which payloads there should be.
     let has_entries = found.damaged.is_empty() && found.missing.is_empty();
     let mut payloads = if has_entries {
@@ -529,6 +535,10 @@ async fn check(
             .is_some_and(|payloads| payloads.lacking > 0)
     {
         (format!("INCOMPLETE: {repair}{hint}"), Exit::Undecided)
+    } else if is_outdated {
+        let verdict = "INCOMPLETE: this older copy lacks the newest log. Its files are intact; to \
+                       check whose they are, give the --policy of its time";
+        (verdict.to_owned(), Exit::Undecided)
     } else if let Some((log, error)) = found.untrusted {
         return Err(error).with_context(|| {
             format!(

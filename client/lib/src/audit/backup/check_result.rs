@@ -21,6 +21,9 @@ pub struct BackupCheck {
     /// When the last verified entry was committed. Unknown for a backup in tiles.
     #[doc(hidden)]
     pub last_committed_unix_ns: Option<u64>,
+    /// The policy knows a log after its last, so `missing` names the next manifest.
+    #[doc(hidden)]
+    pub lacks_known_log: bool,
     /// A segment beyond the last manifest: a run was interrupted, or its manifest is gone.
     pub continuation: Option<String>,
     /// The first entry of an intact log that a later release wrote. Only the fields that this

@@ -262,6 +262,26 @@ async fn older_copy_passes_only_at_another_address() {
     expect(&back_up("off-site --check"), 4, "it is shorter");
 }
 
+#[test]
+fn older_copy_without_the_newest_log_misses_no_file() {
+    let kit = Kit::start();
+    let back_up = |arguments: &str| kit.typed("auditor", &format!("cluster backup {arguments}"));
+    expect(&back_up("nightly"), 0, "verified");
+    let copied = std::process::Command::new("cp")
+        .args(["-r", &kit.path("nightly"), &kit.path("off-site")])
+        .status();
+    assert!(copied.unwrap().success());
+
+    kit.end_log();
+    expect(&back_up("nightly"), 0, "verified");
+    let policy = kit.typed("auditor", "cluster trust-policy --out both.policy");
+    expect(&policy, 0, "");
+
+    let checked = back_up("off-site --check --policy both.policy");
+    expect(&checked, 4, "this older copy lacks the newest log");
+    assert!(!told(&checked).contains("manifest"), "{}", told(&checked));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_without_its_last_run_is_not_verified() {
     let mut kit = Kit::start();

@@ -276,6 +276,7 @@ async fn own_copy_stays_until_an_intact_one_is_shared() {
     assert_eq!(shelf.copies().len(), 2);
     assert_eq!(fs::read(&table).unwrap(), bytes, "nothing is overwritten");
     shelf.until_problem("delete that folder").await;
+    assert!(!shelf.problems().contains("remove the node"));
     assert_eq!(shelf.calls(), (Some(0), 5));
 }
 
@@ -329,4 +330,24 @@ async fn restore_of_the_last_log_has_every_payload_that_no_log_erased() {
     let with = shelf.recover(&format!("{rehearse} --shared-logs shared"));
     expect(&with, 0, "So are 2 of the ended logs");
     expect(&shelf.recover(rehearse), 1, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_warns_if_the_shared_directory_is_ahead_or_unreadable() {
+    let shelf = Shelf::with("");
+    shelf.call("old").await;
+    shelf.back_up();
+    let rehearse = |shared: &str| {
+        shelf.recover(&format!(
+            "rehearse --backup backup --payload-keys keys-of-backup --last-log --shared-logs {shared}"
+        ))
+    };
+    let current = rehearse("shared");
+    expect(&current, 0, "");
+    assert!(!told(&current).contains("continued"), "{}", told(&current));
+
+    shelf.kit.end_log();
+    eventually("it is shared", async || shelf.copies().len() == 1).await;
+    expect(&rehearse("shared"), 0, "Look for a newer backup");
+    expect(&rehearse("unmounted"), 0, "could not check whether");
 }

@@ -31,6 +31,7 @@ pub(in crate::audit::backup) fn check(
     let known = policy.zip(genesis.as_ref());
     let known = known.and_then(|(policy, genesis)| policy.newest_log(&genesis.origin));
     if logs.len() <= known.unwrap_or(0) as usize && faults.is_empty() {
+        found.lacks_known_log = !logs.is_empty();
         faults.push(Manifest::name(manifests.last_run + 1));
     }
     if let Some(genesis) = logs
