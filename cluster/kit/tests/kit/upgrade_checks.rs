@@ -53,6 +53,9 @@ fn open_duties_warn_and_stop_nothing() {
 
     let document: Value = serde_json::from_slice(&upgraded.stdout).unwrap();
     assert!(document["index"].is_string(), "{document}");
+
+    let again = told(&upgrade(&kit, ""));
+    assert!(!again.contains("may not read"), "{again}");
 }
 
 #[test]

@@ -64,7 +64,10 @@ pub(super) async fn run(
     }
     let clients = older_clients::read(connection).await;
     let risk = format!("may not read apply version {to}");
-    let has_older = older_clients::warn(&clients, &risk, |it| it.apply_version_known < to);
+    let in_force = proofline_views::rules::apply_version(&connection.with_short_timeout()).await;
+    let is_raised = !in_force.is_ok_and(|version| version >= to);
+    let has_older =
+        is_raised && older_clients::warn(&clients, &risk, |it| it.apply_version_known < to);
     errln!("note: not checked: the auditors' verifiers, and the other steps in CHANGELOG.md");
     if has_older && !arguments.yes {
         older_clients::confirm()?;
