@@ -625,6 +625,12 @@ async fn scope_covers_contained_identities_and_admits_a_halt() {
 
     scene.sign("rita", "contain halt --incident theft --reason test");
     expect(&scene.run("incident scope theft"), 4, "halted the tenant");
+
+    let open = "incident open both --title Both --severity low --containment 1 --containment 2";
+    scene.sign("rita", open);
+    let console = proofline_kit::Console::start(&scene.stage.kit, "acme").await;
+    let page = console.page("/incident?id=both").await;
+    assert!(page.contains("the tenant was halted"), "{page}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -57,6 +57,23 @@ async fn repeated_approval_becomes_an_exception() {
     let simulated = kit.json(&[&["rules", "simulate"], &terms[..]].concat());
     assert_eq!(simulated["report"]["rules"]["code-shared"]["removed"], "3");
 
+    let warns = |risk: &str| {
+        let terms = ["--except", risk, "--tenant", "acme", "--days", "1"];
+        let unsigned = [
+            "--reason",
+            "a test",
+            "--signer",
+            "alice=keys/alice.key.pem",
+            "--sign-to",
+        ];
+        let file = kit.path(&format!("{risk}.command"));
+        let words = [&["rules", "activate"], &terms[..], &unsigned, &[&file]].concat();
+        let output = kit.run("admin", &words);
+        proofline_kit::expect(&output, 0, "");
+        proofline_kit::told(&output).contains("covers none of the simulated calls")
+    };
+    assert!(warns("gh pr marge") && !warns("gh pr merge"));
+
     kit.activate(&terms);
     assert_eq!(run(&relayed, "covered", "gh pr merge 7").await.0, "allow");
     let unknown_repository = shell_hook("unknown", "gh pr merge 8");
