@@ -54,6 +54,7 @@ macro_rules! for_each_release {
 }
 
 mod backup;
+mod console;
 mod contract;
 mod evidence;
 mod imports;

@@ -36,6 +36,10 @@ impl Mixed {
     }
 
     pub(crate) fn run(&self, program: &Path, line: &str) -> Said {
+        say(&mut self.command(program, line))
+    }
+
+    pub(crate) fn command(&self, program: &Path, line: &str) -> Command {
         let plan = &self.cluster.plan;
         let word = |word: &str| match word {
             "ALICE" | "BOB" | "RITA" => format!(
@@ -56,7 +60,7 @@ impl Mixed {
         command
             .env("PROOFLINE_COLLECTOR", "gateway")
             .env("PROOFLINE_COLLECTOR_KEY", self.release.path("new.key.pem"));
-        say(&mut command)
+        command
     }
 
     /// Runs a command that is to succeed, and returns what it said.

@@ -12,10 +12,11 @@ use serde_json::{Value, json};
 
 use crate::{
     Version,
+    console::Console,
     mixed::{Mixed, release_with_a_key},
     packages::released_python,
     relay::Relay,
-    succeed, today,
+    say, succeed, today,
 };
 
 const RELEASE: Version = Version::V0_5;
@@ -78,12 +79,15 @@ async fn released_programs_work_on_apply_version_6() {
     assert_backup_works(&mixed);
     assert_feed_works(&mixed);
     assert_verifier_works(&mixed);
+    assert_console_works(&mixed).await;
+    assert_replay_stops(&mixed);
 
     let status = mixed.done(&today("proofline"), "cluster status");
     assert_eq!(status["status"]["apply_version"], APPLY_VERSION);
 
     assert_release_sees_approvals_end_at_a_loss(&mut mixed).await;
     mixed.cluster.stop_all().await.unwrap();
+    assert_node_refuses_the_directory(&mixed);
 }
 
 /// Writes, with today's programs, what the release must then read. Each feature of apply version 6
@@ -109,6 +113,7 @@ async fn write_history(mixed: &Mixed) {
     finish_a_call(&relay, "work").await;
     run_shell(&relay, "work", "git push --force origin main", "deny").await;
     run_shell(&relay, "work", "npm publish", "require_approval").await;
+    assert_guard_works(mixed, &relay, "guard-of-new-relay");
 
     // The release cannot parse an exception, so it is gone before the release approves anything.
     let exception = mixed
@@ -271,6 +276,7 @@ async fn assert_relay_and_approving_work(mixed: &Mixed, planned: PlannedRelay) {
     run_shell(&relay, "old", "git push --force origin main", "deny").await;
     run_shell(&relay, "suspended", "cargo check", "deny").await;
     run_shell(&relay, "old", "npm publish", "require_approval").await;
+    assert_guard_works(mixed, &relay, "guard-of-old-relay");
 
     // One request is from the history, and one is from this relay.
     let pending = run_released(mixed, "approval list");
@@ -285,6 +291,70 @@ async fn assert_relay_and_approving_work(mixed: &Mixed, planned: PlannedRelay) {
         );
     }
     run_shell(&relay, "old", "npm publish", "allow").await;
+}
+
+fn assert_guard_works(mixed: &Mixed, relay: &Relay, session: &str) {
+    let hook = |command: &str| {
+        let input = json!({
+            "hook_event_name": "PreToolUse", "session_id": session, "tool_use_id": command,
+            "tool_name": "Bash", "tool_input": { "command": command },
+        });
+        let file = mixed.release.path("hook.json");
+        fs::write(&file, input.to_string()).unwrap();
+
+        let mut guard = Command::new(RELEASE.program("proofline-guard"));
+        guard.args(["hook", "claude-code", "--relay"]);
+        guard.arg(format!("http://{}", relay.planned.address));
+        guard.arg("--token-file").arg(&relay.planned.token);
+        guard.env("HOME", mixed.release.path("home"));
+        succeed(guard.stdin(fs::File::open(file).unwrap()))
+            .json()
+            .remove(0)
+    };
+
+    assert_eq!(hook("cargo test"), json!({}));
+    let denied = hook("git push --force origin main");
+    assert_eq!(denied["hookSpecificOutput"]["permissionDecision"], "deny");
+    assert!(denied.to_string().contains("code-rewrites"), "{denied}");
+}
+
+async fn assert_console_works(mixed: &Mixed) {
+    let program = RELEASE.program("proofline");
+    let console = Console::start(&mixed.release, |line| mixed.command(&program, line));
+    console
+        .shows("/sessions", &["work", "suspended", "python"])
+        .await;
+
+    for (path, text) in [
+        ("/", "agent-1"),
+        ("/session?id=work", "git push"),
+        ("/approvals?answered=1", "checked"),
+        ("/incident?id=drill", "Drill"),
+        ("/rules", "code-rewrites"),
+    ] {
+        console.shows(path, &[text]).await;
+    }
+}
+
+fn assert_replay_stops(mixed: &Mixed) {
+    let replayed = mixed.run(&RELEASE.program("proofline"), "evidence replay");
+    assert_ne!(replayed.code, Some(0), "{replayed:?}");
+    assert!(
+        format!("{replayed:?}").contains("apply version"),
+        "{replayed:?}"
+    );
+}
+
+fn assert_node_refuses_the_directory(mixed: &Mixed) {
+    let plan = &mixed.cluster.plan;
+    let mut node = Command::new("timeout");
+    node.arg("60").arg(RELEASE.program("proofline-node"));
+    node.args(["run", "--config"])
+        .arg(plan.config(plan.nodes.last().unwrap()));
+
+    let refused = say(&mut node);
+    assert_eq!(refused.code, Some(1), "{refused:?}");
+    assert!(refused.err.contains("apply version"), "{refused:?}");
 }
 
 fn assert_python_collector_works(mixed: &Mixed) {

@@ -3,11 +3,8 @@
 
 use std::{
     fs,
-    io::{BufRead as _, BufReader, Read as _, Write as _},
-    net::TcpStream,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-    time::{Duration, Instant},
+    process::Command,
 };
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
@@ -27,6 +24,7 @@ use tempfile::TempDir;
 
 use crate::{
     Version,
+    console::Console,
     relay::Relay,
     stored::{SIGNERS, StoredCluster},
     succeed, today,
@@ -38,7 +36,6 @@ const AGENTS: [(&str, &str); 3] = [
     ("gemini-cli", ".gemini/settings.json"),
 ];
 const SIGNING_HOST: &str = "sign.example.com";
-const IN_TIME: Duration = Duration::from_secs(60);
 
 /// An authenticator, with the browser around it.
 struct Passkey {
@@ -149,107 +146,6 @@ impl Home {
     }
 }
 
-/// A console with its index in the directory of the release. Killed when dropped.
-struct Console {
-    process: Child,
-    address: String,
-    cookie: String,
-}
-
-impl Console {
-    fn start(stored: &StoredCluster, program: &Path) -> Self {
-        let mut command = stored.command(
-            program,
-            "console --no-browser --port 0 --open-dir . --index-dir index",
-        );
-        let process = command
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut console = Self {
-            process,
-            address: String::new(),
-            cookie: String::new(),
-        };
-
-        let announced = BufReader::new(console.process.stderr.as_mut().unwrap())
-            .lines()
-            .next()
-            .unwrap()
-            .unwrap();
-        let port = announced.rsplit(':').next().unwrap().trim_end_matches('/');
-        console.address = format!("127.0.0.1:{port}");
-
-        let form =
-            fs::read_to_string(stored.release.path(&format!("console-{port}.html"))).unwrap();
-        let response = console.request(
-            "POST /open",
-            &format!("token={}", between(&form, "name=\"token\" value=\"", '"')),
-        );
-        between(&response, "set-cookie: ", ';').clone_into(&mut console.cookie);
-        console
-    }
-
-    fn request(&self, line: &str, body: &str) -> String {
-        let mut stream = TcpStream::connect(&self.address).unwrap();
-        // The form that opens a session is a local file.
-        let origin = if body.is_empty() {
-            ""
-        } else {
-            "Origin: null\r\n"
-        };
-        let headers = format!(
-            "Host: {}\r\n{origin}Cookie: {}\r\nContent-Length: {}",
-            self.address,
-            self.cookie,
-            body.len()
-        );
-        write!(
-            stream,
-            "{line} HTTP/1.0\r\n\
-             {headers}\r\n\
-             Content-Type: application/x-www-form-urlencoded\r\n\
-             \r\n\
-             {body}"
-        )
-        .unwrap();
-
-        let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
-        response
-    }
-
-    /// Waits until the list of sessions, which comes from the index, has all of these.
-    async fn lists(&self, sessions: &[&str]) {
-        let until = Instant::now() + IN_TIME;
-        loop {
-            let page = self.request("GET /sessions", "");
-            if sessions.iter().all(|session| page.contains(session)) {
-                return;
-            }
-            assert!(Instant::now() < until, "{page}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    }
-}
-
-impl Drop for Console {
-    fn drop(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
-    }
-}
-
-fn between<'a>(text: &'a str, start: &str, end: char) -> &'a str {
-    text.split_once(start)
-        .unwrap_or_else(|| panic!("no {start} in {text}"))
-        .1
-        .split(end)
-        .next()
-        .unwrap()
-}
-
 async fn call(relay: &Relay, session: &str) {
     let request = json!({ "session": session, "tool": "Read", "arguments": { "file_path": "/srv/a" }, "timeout_ms": 30_000 });
     assert_eq!(relay.post("/v1/ask", &request).await["verdict"], "allow");
@@ -272,9 +168,11 @@ async fn passkeys_index_and_settings_survive_upgrade(version: Version) {
         home.run(&stored, &format!("connect {agent} --yes --no-rules"));
     }
     call(&relay, "before-upgrade").await;
-    Console::start(&stored, &old.path("proofline"))
-        .lists(&["run-42", "before-upgrade"])
-        .await;
+    Console::start(&stored.release, |line| {
+        stored.command(&old.path("proofline"), line)
+    })
+    .shows("/sessions", &["run-42", "before-upgrade"])
+    .await;
     drop(relay);
     cluster.stop_all().await.unwrap();
 
@@ -298,9 +196,11 @@ async fn passkeys_index_and_settings_survive_upgrade(version: Version) {
         assert!(!home.0.path().join(settings).exists(), "{settings}");
     }
     call(&relay, "after-upgrade").await;
-    Console::start(&stored, &today("proofline"))
-        .lists(&["run-42", "before-upgrade", "after-upgrade"])
-        .await;
+    Console::start(&stored.release, |line| {
+        stored.command(&today("proofline"), line)
+    })
+    .shows("/sessions", &["run-42", "before-upgrade", "after-upgrade"])
+    .await;
 
     // The pack has both signatures of the passkey, and actions after the sample's end.
     stored.answer(
