@@ -157,6 +157,9 @@ impl Years {
             }
         }
         self.check("the expiry of all certificates");
+        for who in ["dave", "erin"] {
+            self.machines.run(who, "proofline cluster logs list");
+        }
         self.accept_time();
     }
 
@@ -319,7 +322,7 @@ fn nodes_change(years: &mut Years) {
             .replace_node(old, &format!("node-{}", old + 3), "dave");
         years.machines.status_with("0: 3 copies");
         years.check("a replaced node");
-        for who in ["ann", "erin"] {
+        for who in ["ann", "dave", "erin"] {
             assert!(
                 years
                     .machines

@@ -32,10 +32,12 @@ pub fn row(client: &ClientStatus) -> [String; 5] {
 /// Names each client that is shut out, or soon will be, with the remedy.
 pub(super) fn warnings(clients: &[ClientStatus], now_s: u64) -> Vec<String> {
     let describe = |client: &ClientStatus| {
+        // A node does not see a file that was copied to a client, until that client calls.
+        let day = day(client.shut_out_unix_s);
         let when = if client.shut_out_unix_s < now_s {
-            "IS SHUT OUT since"
+            format!("IS SHUT OUT since {day}, unless it got a new certificate after its last call")
         } else {
-            "will be shut out on"
+            format!("will be shut out on {day}")
         };
         let remedy = if client.shut_out_unix_s == client.renewal_not_after_unix_s {
             "its last renewal ends then. Run `proofline ca renew`"
@@ -50,8 +52,7 @@ pub(super) fn warnings(clients: &[ClientStatus], now_s: u64) -> Vec<String> {
         } else {
             "it fetched its renewal, and still shows the old certificate. Let it write that file"
         };
-        let (name, day) = (&client.spiffe_id, day(client.shut_out_unix_s));
-        format!("{name} ({}) {when} {day}: {remedy}", roles(client))
+        format!("{} ({}) {when}: {remedy}", client.spiffe_id, roles(client))
     };
     limited(clients.iter().filter(|it| it.at_risk).map(describe))
 }
