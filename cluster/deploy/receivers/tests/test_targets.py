@@ -105,13 +105,22 @@ def test_file_formats_give_the_same_events(ledger, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("change", "reason"),
-    [({"time": 1_750_000_000}, "milliseconds"), ({"class_uid": None}, "no class_uid"), ({"actor": {"app_uid": "x" * 257}}, "256 bytes")],
+    ("change", "reason", "gaps"),
+    [
+        ({"time": 1_750_000_000}, "milliseconds", 1),
+        ({"actor": {"app_uid": "x" * 257}}, "256 bytes", 1),
+        # Without its class, it is no audit record at all.
+        ({"class_uid": None}, "no class_uid", 0),
+    ],
 )
-def test_bad_record_loses_only_itself(ledger, change, reason):
-    answer = ledger.json(f"{IMPORT} -", lines(record("bad") | change, record(reason)), code=1)
+def test_bad_record_loses_only_itself(ledger, change, reason, gaps):
+    records = lines(record("bad") | change, record(reason))
+    answer = ledger.json(f"{IMPORT} -", records, code=1)
     [problem] = answer["problems"]
-    assert (problem["line"], reason in problem["reason"], answer["summary"]["appended"]) == ("1", True, "1")
+    assert (problem["line"], reason in problem["reason"], answer["summary"]["appended"]) == ("1", True, str(1 + gaps))
+
+    events = ledger.run("proofline event import ocsf - --dry-run --subjects as-given", records, code=1).stdout
+    assert (events.count('"data_access"'), events.count('"heartbeat"')) == (1, gaps)
 
 
 @pytest.mark.parametrize("form", ["ocsf", "json"])
