@@ -139,6 +139,15 @@ def the_disk_is_small(cluster: Cluster, _: Prometheus) -> Iterator[Culprits]:
     cluster.resize_disk(DISK_SIZE)
 
 
+@fires("ProoflineEndedLogs")
+def the_shared_directory_is_not_mounted(cluster: Cluster, _: Prometheus) -> Iterator[Culprits]:
+    node, shared = cluster.followers()[0], cluster.root / "shared"
+    node.configuration.write_text(f'shared_logs = "{shared}"\n{node.configuration.read_text()}')
+    node.restart()
+    yield [{"instance": node.instance, "kind": "shared_logs"}]
+    shared.mkdir()
+
+
 @fires("ProoflineNothingPublished")
 def a_new_node_is_registered_and_a_dead_one_not_retired(cluster: Cluster, _: Prometheus) -> Iterator[Culprits]:
     cluster.proofline("keys generate node-4.key.pem")
