@@ -177,7 +177,7 @@ fn compare_packs(story: &Story) {
         "rita",
         &format!("contain agent {agent} --tenant acme --reason test"),
     );
-    let reached = records_of(story, &story.oracle.answer(&whole("agent", agent)));
+    let reach = story.oracle.answer(&whole("agent", agent));
 
     // The period begins in the middle, so that some of its outcomes are those of earlier calls.
     let from = events[events.len() / 3].index;
@@ -195,6 +195,18 @@ fn compare_packs(story: &Story) {
             _ => None,
         })
         .collect();
+
+    // What ran despite a block is a part of the reach.
+    let of_denied = events.iter().filter_map(|it| match it.activity {
+        Activity::Outcome { call, .. } if reach.contains(&it.index) && is_denied(call) => {
+            Some(it.index)
+        }
+        _ => None,
+    });
+    let (reached, despite_block) = (
+        records_of(story, &reach),
+        records_of(story, &of_denied.collect()),
+    );
 
     let export = |line: &str| {
         let output = json(
@@ -215,12 +227,7 @@ fn compare_packs(story: &Story) {
                 "records_reached|records_despite_block|reach",
             )
             .remove(0);
-        let counts = row.strip_suffix("|complete").unwrap().split('|');
-        assert_eq!(
-            counts.map(|it| it.parse::<u64>().unwrap()).sum::<u64>(),
-            reached,
-            "{line}"
-        );
+        assert_eq!(row, format!("{reached}|{despite_block}|complete"), "{line}");
 
         let figures = output["figures"].as_array().into_iter().flatten();
         (
