@@ -155,16 +155,23 @@ impl ShellTokens {
 
     /// Returns the ticket's call as a report that repeats it.
     async fn open_call(&self, ticket: &Ticket, deadline: Instant) -> Result<v1::Event, ApiError> {
-        // The relay may have an outcome that is still on its way.
-        let own = CallRecord::read(&self.storage.store, &ticket.key)?;
-        if ticket.exp <= now_s() || own.is_some_and(|it| it.outcome.is_some()) {
+        if ticket.exp <= now_s() {
             return Err(ended());
         }
 
+        let own = CallRecord::read(&self.storage.store, &ticket.key)?;
         let logged = self.logged.by_key(RequestKind::Call, &ticket.key, deadline);
         let logged = logged.await?;
         let open = logged.filter(|it| it.state() == CallState::Open && it.index <= ticket.index);
-        let (record, _) = record_of(&open.ok_or_else(ended)?)?.ok_or_else(ended)?;
+        let open = open.ok_or_else(ended)?;
+
+        // This relay may have an outcome that is still on its way. That of an earlier call with the
+        // same id does not count.
+        let own = own.filter(|it| it.index().is_none_or(|index| index >= open.index));
+        if own.is_some_and(|it| it.outcome.is_some()) {
+            return Err(ended());
+        }
+        let (record, _) = record_of(&open)?.ok_or_else(ended)?;
 
         // As a reusable id, it would begin a new call if this one has just ended. Without a memory,
         // it does not count as another relay's part of the session.

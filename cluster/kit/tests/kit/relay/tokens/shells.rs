@@ -255,6 +255,18 @@ async fn ticket_ends_with_its_session_and_its_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn reused_id_gets_a_token_from_the_relay_that_ended_its_last_call() {
+    let site = lenient(Kit::start(), "");
+    let hook = call("s", "a", "sh a.sh");
+    let first = site.begin(0, &hook).await.unwrap();
+    site.end(0, &hook).await;
+
+    let second = site.begin(1, &hook).await.unwrap();
+    site.exchange(0, &second, "vault").await.unwrap();
+    assert_refused(site.exchange(0, &first, "vault").await, "has ended");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn older_log_says_that_it_needs_the_upgrade() {
     let site = lenient(Kit::with_apply_version(5), "");
     let ticket = site.begin(0, &call("s", "a", "sh a.sh")).await.unwrap();
@@ -371,6 +383,8 @@ async fn token_works_exactly_while_its_call_is_open_and_not_contained() {
         let (mut calls, mut is_contained) = (<[Truth; 3]>::default(), false);
 
         for (step, number, relay) in steps().new_tree(&mut runner).unwrap().current() {
+            eprintln!("{session}: {step:?} of call {number} at relay {relay}");
+
             // Its id is used again once it has ended.
             let hook = call(&session, &number.to_string(), "sh a.sh");
             let truth = &mut calls[number];
