@@ -481,8 +481,9 @@ async fn check(
         errln!("{}", continuation_warning(segment));
     }
 
-    // An older copy never had the manifests of the later logs.
-    let is_outdated = found.lacks_known_log && reach.is_older_copy();
+    // An older copy never had the manifests of the later logs. The next one is listed first, as
+    // missing, or as damaged if a run has written it during the check.
+    let is_outdated = found.lacks_known_log && found.damaged.is_empty() && reach.is_older_copy();
     if is_outdated {
         found.missing.remove(0);
     }
