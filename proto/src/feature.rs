@@ -196,6 +196,17 @@ features! {
         /// Rules can read an agent's verified workload and deployment, and its model.
         WorkloadFacts,
     }
+    7 => {
+        /// A collector's registration can have the leader check its events for secrets and
+        /// addresses.
+        PrivacyCheck,
+        /// The ledger keeps the fingerprints of each tenant's pseudonym keys.
+        PseudonymKeys,
+        /// An erasure can wait for its holds, and a containment's hold can end with its release.
+        StandingErasures,
+        /// A tenant's exceptions are activated apart from the rules that all tenants share.
+        TenantExceptions,
+    }
 }
 
 impl Feature {
