@@ -62,7 +62,6 @@ mod mixed;
 mod newest_log;
 mod packages;
 mod payloads;
-mod public_api;
 mod relay;
 mod rules;
 mod stored;
