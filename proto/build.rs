@@ -48,13 +48,15 @@ fn main() -> Result<(), Box<dyn Error>> {
         "proofline/v1/backup.proto",
     ];
     let out = PathBuf::from(env::var("OUT_DIR")?);
-    // The peer protocol is not part of the public API.
+    // The protocols of peers and of the filter's process are not part of the public API.
     std::fs::write(
         out.join("descriptors.bin"),
         prost_bytes(&protox::compile(public, ["."])?),
     )?;
     let descriptors = protox::compile(
-        public.into_iter().chain(["proofline/peer/v1/peer.proto"]),
+        public
+            .into_iter()
+            .chain(["proofline/peer/v1/peer.proto", "proofline/v1/filter.proto"]),
         ["."],
     )?;
 

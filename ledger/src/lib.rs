@@ -38,10 +38,9 @@ pub use crypto::hash::{ContentHash, Hash, LogHash, TreeHash, batch_digest, facts
 pub use ids::{EntryIndex, Epoch, Lane, Position, Sequence, SessionOrdinal, TreeSize, UnixNanos};
 pub use index::postings::{KeyPostings, RecentKeys};
 pub use index::query::{QuestionProblem, tenant_query_problem};
-pub use model::bundle::{BundleFile, pack_bundle, tool_maps_digest, unpack_bundle};
 pub use model::endpoint::{Endpoint, Scheme};
 pub use model::erasure_scope::ErasureScope;
-pub use model::event::{is_currency, is_token_access, misformed};
+pub use model::event::misformed;
 pub use model::outcome::{EXIT_CODE, UNREADABLE_RESULT};
 pub use model::purpose::{PurposeLimit, exceeded_limits};
 pub use model::refusal::Refusal;
@@ -55,6 +54,9 @@ pub use offline::volume::EventVolume;
 pub use prepare::{
     PreparedAccess, PreparedBatch, PreparedCommand, PreparedCommitment, PreparedDelivery,
     PreparedGroup, PreparedItem, PreparedOpenLane,
+};
+pub use proofline_format::{
+    BundleFile, is_currency, is_token_access, pack_bundle, tool_maps_digest, unpack_bundle,
 };
 #[doc(hidden)]
 pub use reads::batch_proof::BatchTree;

@@ -1,20 +1,15 @@
-//! Every limit of the ledger, in one place.
+//! The limits of the ledger.
+
+pub use proofline_format::limits::*;
 
 /// Longest entry, in bytes: an entry bundle of tlog-tiles carries 16-bit lengths.
 pub const ENTRY_BYTES_MAX: usize = 65_535;
-/// Longest event, in bytes. Leaves space in its entry for the position, the decision and the
-/// session root.
-pub const EVENT_BYTES_MAX: usize = 60_000;
-/// Most values in any repeated field of an event, at any depth.
-pub const EVENT_LIST_MAX: usize = 64;
 /// Most events in one batch.
 pub const BATCH_EVENTS_MAX: usize = 4_096;
 /// Most bytes of events in one batch.
 pub const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Longest command, in bytes: a rule set plus its envelope.
 pub const COMMAND_BYTES_MAX: usize = 52 * 1024;
-/// Longest identifier, in bytes.
-pub const ID_BYTES_MAX: usize = 256;
 /// Longest collector or operator id, in bytes.
 pub const SIGNER_ID_BYTES_MAX: usize = 128;
 /// Longest name of a node or log key, in bytes: the limit in policy files.
@@ -104,10 +99,6 @@ pub const RULES_MAX: usize = 200;
 pub const RULES_BYTES_MAX: usize = 48 * 1_024;
 /// Most rules of a rule set, from apply version 3 on.
 pub const BUNDLE_RULES_MAX: usize = 1_000;
-/// Most bytes of the rules and tool maps of one activation, inflated: 1 MiB.
-pub const BUNDLE_BYTES_MAX: usize = 1 << 20;
-/// Most files of one activation.
-pub const BUNDLE_FILES_MAX: usize = 32;
 /// Longest staged part of a bundle, in bytes.
 pub const BUNDLE_PART_BYTES_MAX: usize = 40 * 1_024;
 /// Most staged parts of one bundle.
@@ -176,8 +167,6 @@ pub const RETENTION_DAYS_MIN: u32 = 1;
 pub const RETENTION_FLOOR_DAYS: u32 = 183;
 /// Longest retention of payloads, in days.
 pub const RETENTION_DAYS_MAX: u32 = 36_500;
-/// Longest lifetime of an access token, in seconds.
-pub const TOKEN_LIFETIME_MAX_S: u32 = 900;
 /// Most keys that may sign one tenant's access tokens at a time.
 pub const TOKEN_KEYS_MAX: usize = 32;
 /// Longest recorded query, in bytes.

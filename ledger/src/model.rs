@@ -2,7 +2,6 @@
 
 pub(crate) mod act;
 pub(crate) mod apply_error;
-pub(crate) mod bundle;
 pub(crate) mod endpoint;
 pub(crate) mod erasure_scope;
 pub(crate) mod event;

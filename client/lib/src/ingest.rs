@@ -13,7 +13,6 @@ pub(crate) mod payload;
 pub(crate) mod proposal;
 pub(crate) mod proposer;
 pub(crate) mod source;
-pub(crate) mod truncation;
 pub(crate) mod untrusted_target;
 
 pub use active_rules::UnprovenActivation;
@@ -38,8 +37,8 @@ pub use payload::{
     ContentItem, PAYLOAD_BATCH_BYTES_MAX, PAYLOAD_BATCH_MAX, PayloadError, PayloadRead,
     PayloadReader, PayloadState, PayloadUpload, commit_to,
 };
+pub use proofline_filter::{ExceededLimit, exceeded_limit, truncate_event};
 pub use proposal::{ArgumentStorage, Proposal, ProposalDecision, ProposalResult, ProposeError};
 pub use proposer::{Permit, Proposer, ReportedOutcome};
 pub use source::{SourceEvent, SourceKey};
-pub use truncation::{ExceededLimit, exceeded_limit, truncate_event};
 pub use untrusted_target::{TargetSource, UntrustedTarget};

@@ -1,50 +1,26 @@
 //! The privacy filter that every event passes before it is signed, with the tenants' keys.
 
-mod keys;
-mod names;
-mod spellings;
+use std::path::{Path, PathBuf};
 
-use std::{
-    collections::HashMap,
-    io,
-    path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
-
+pub use proofline_filter::{KeyError, KeyFile, KeyReport, Spellings, TenantKeys};
+use proofline_filter::{NameError, TenantFilter};
 pub use proofline_privacy::{
     EventFilter, PatternError, PseudonymKey, REDACTION_MARK, Redactor, addresses, has_address,
     key_digests,
 };
 use proofline_proto::v1;
 use thiserror::Error;
+use tonic::Code;
 
-use self::names::BindingCache;
-pub use self::{
-    keys::{KeyFile, KeyReport, TenantKeys},
-    spellings::Spellings,
-};
-use crate::connection::{client::Client, profile::ProfileError, retry::CallError};
+use crate::connection::{client::Client, retry::CallError};
 
 /// An error of the privacy filter. The event must not be sent.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum PrivacyError {
-    /// A key file cannot be read or written.
-    #[error("cannot use the key file {path}: {source}")]
-    KeyFile {
-        /// The file.
-        path: PathBuf,
-        /// The I/O error.
-        source: io::Error,
-    },
-    /// A key file has a line that is no key, or has no key.
-    #[error("{path}, line {line}: expected a key of 64 hex digits; restore the file from a copy")]
-    KeyForm {
-        /// The file.
-        path: PathBuf,
-        /// The line, from 1.
-        line: usize,
-    },
+    /// The tenant's keys cannot be read or written.
+    #[error(transparent)]
+    Key(#[from] KeyError),
     /// An address was given, and there is no key to compute its pseudonym.
     #[error(
         "the log has e-mail addresses as pseudonyms, and there is no pseudonym key in {path}: \
@@ -55,9 +31,6 @@ pub enum PrivacyError {
         /// Where the key is expected.
         path: PathBuf,
     },
-    /// The profile, which says where the keys are, cannot be read.
-    #[error(transparent)]
-    Profile(Box<ProfileError>),
     /// The ledger could not say under which names it knows a session.
     #[error("cannot look up the session: {0}")]
     Call(#[from] CallError),
@@ -71,25 +44,13 @@ impl PrivacyError {
     }
 }
 
-/// Filters events: secrets are redacted, and user names in home paths and e-mail addresses become
-/// pseudonyms.
-///
-/// Cheap to clone. A tenant's keys are read or created when they are first needed, and then kept
-/// until the program ends.
-#[derive(Clone, Debug)]
+/// A [`TenantFilter`] that asks the ledger under which names it knows sessions and agents. Cheap to
+/// clone.
+#[derive(Clone, Debug, derive_more::Deref)]
 pub struct Privacy {
     client: Client,
-    keys: TenantKeys,
-    redactor: Redactor,
-    cache: Arc<Mutex<Cache>>,
-}
-
-#[derive(Default, derive_more::Debug)]
-#[debug("Cache {{ .. }}")]
-struct Cache {
-    pseudonym_keys: HashMap<String, Arc<[PseudonymKey]>>,
-    digest_keys: HashMap<String, [u8; 32]>,
-    bindings: BindingCache,
+    #[deref]
+    filter: TenantFilter,
 }
 
 impl Privacy {
@@ -109,118 +70,73 @@ impl Privacy {
     pub fn with_keys(client: &Client, keys: TenantKeys) -> Self {
         Self {
             client: client.clone(),
-            keys,
-            redactor: Redactor::default(),
-            cache: Arc::default(),
+            filter: TenantFilter::new(keys),
         }
     }
 
     /// Replaces the redactor.
     #[must_use]
     pub fn with_redactor(self, redactor: Redactor) -> Self {
-        Self { redactor, ..self }
+        Self {
+            filter: self.filter.with_redactor(redactor),
+            ..self
+        }
     }
 
-    /// Returns the redactor.
-    #[must_use]
-    pub fn redactor(&self) -> &Redactor {
-        &self.redactor
-    }
-
-    /// Returns the key for the digests of a tenant's arguments, and creates it if it is missing.
+    /// Runs [`TenantFilter::filter_names_with`], and returns whether the event changed. It asks the
+    /// ledger only if a name needs filtering, and then once. After an error the event is unchanged.
     ///
     /// # Errors
-    /// [`PrivacyError`] if the file cannot be read or written.
-    pub fn digest_key(&self, tenant: &str) -> Result<[u8; 32], PrivacyError> {
-        if let Some(key) = self.cache().digest_keys.get(tenant) {
-            return Ok(*key);
+    /// [`PrivacyError`] if the key cannot be read or written, or the ledger does not respond.
+    pub async fn filter_names(
+        &self,
+        collector_id: &str,
+        event: &mut v1::Event,
+    ) -> Result<bool, PrivacyError> {
+        let mut answers: Vec<(v1::GetSessionBindingRequest, v1::GetSessionBindingResponse)> =
+            Vec::new();
+        loop {
+            let filtered = self
+                .filter
+                .filter_names_with(collector_id, event, &|request| {
+                    let (_, response) = answers.iter().find(|(sent, _)| sent == request)?;
+                    Some(response.clone())
+                });
+            match filtered {
+                Ok(is_changed) => return Ok(is_changed),
+                Err(NameError::Key(error)) => return Err(error.into()),
+                Err(NameError::Unanswered(request)) => {
+                    let response = self.client.session_binding(&request).await?;
+                    answers.push((*request, response));
+                }
+            }
         }
-        let key = self.keys.ensure_digest_key(tenant)?;
-        Ok(*self
-            .cache()
-            .digest_keys
-            .entry(tenant.to_owned())
-            .or_insert(key))
     }
+}
 
-    /// Describes a tenant's key files. Creates nothing.
+impl Client {
+    /// Returns what a session is bound to. Nodes before release 0.3.0 cannot say, so there every
+    /// session counts as new.
     ///
     /// # Errors
-    /// [`PrivacyError`] if a file exists and cannot be read.
-    pub fn key_report(&self, tenant: &str) -> Result<KeyReport, PrivacyError> {
-        self.keys.report(tenant)
-    }
-
-    /// Returns the subject that the filter gives to an address. A subject that needs no filtering
-    /// is returned as it is.
-    ///
-    /// # Errors
-    /// [`PrivacyError`] if the key cannot be read or written.
-    pub fn pseudonym(&self, tenant: &str, address: &str) -> Result<String, PrivacyError> {
-        if !self.would_change(address) {
-            return Ok(address.to_owned());
+    /// [`CallError`].
+    pub async fn session_binding(
+        &self,
+        request: &v1::GetSessionBindingRequest,
+    ) -> Result<v1::GetSessionBindingResponse, CallError> {
+        match self.send(request).await {
+            // The ledger rejects the event of another tenant, or with an invalid id, and says why.
+            Err(CallError::Refused(refusal)) if is_without_binding(refusal.code) => {
+                Ok(v1::GetSessionBindingResponse::default())
+            }
+            response => response,
         }
-        Ok(self.spellings(tenant, "", address)?.current().to_owned())
     }
+}
 
-    /// Returns `false` if neither [`Self::filter`] nor [`Self::filter_names`] can change an event.
-    /// It does not decode the event.
-    #[must_use]
-    pub fn may_change(&self, encoded_event: &[u8]) -> bool {
-        self.probe().may_change(encoded_event) || proofline_privacy::may_have_digest(encoded_event)
-    }
-
-    /// Filters every string of an event except the names that bind its session, keys the digests of
-    /// its commands' operands, and returns whether it changed. Call [`Self::filter_names`]
-    /// afterwards.
-    ///
-    /// # Errors
-    /// [`PrivacyError`] if the key is needed, and cannot be read or written.
-    pub fn filter(&self, event: &mut v1::Event) -> Result<bool, PrivacyError> {
-        // First, because a pattern for secrets could mask a plain digest, and so give different
-        // commands the same name.
-        let had_digests = proofline_privacy::key_digests(event, |tenant| self.digest_key(tenant))?;
-        if !self.probe().would_change(event) {
-            return Ok(had_digests);
-        }
-
-        let keys = self.pseudonym_keys(&event.tenant_id)?;
-        Ok(keys
-            .first()
-            .is_some_and(|current| EventFilter::new(&self.redactor, current.clone()).filter(event)))
-    }
-
-    /// Whether something changes does not depend on the key, so clean events need none.
-    fn probe(&self) -> EventFilter {
-        EventFilter::new(&self.redactor, PseudonymKey::new([0; 32]))
-    }
-
-    fn would_change(&self, name: &str) -> bool {
-        self.probe().id(name) != name
-    }
-
-    fn spellings(&self, tenant: &str, issuer: &str, name: &str) -> Result<Spellings, PrivacyError> {
-        Ok(
-            Spellings::of_id(&self.redactor, &self.pseudonym_keys(tenant)?, name)
-                .with_imported(&self.pseudonym_keys(tenant)?, issuer),
-        )
-    }
-
-    /// Returns at least one key, the current one first.
-    fn pseudonym_keys(&self, tenant: &str) -> Result<Arc<[PseudonymKey]>, PrivacyError> {
-        if let Some(keys) = self.cache().pseudonym_keys.get(tenant) {
-            return Ok(Arc::clone(keys));
-        }
-        let keys = self.keys.ensure_pseudonym_keys(tenant)?.into();
-        Ok(Arc::clone(
-            self.cache()
-                .pseudonym_keys
-                .entry(tenant.to_owned())
-                .or_insert(keys),
-        ))
-    }
-
-    fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+fn is_without_binding(code: Code) -> bool {
+    matches!(
+        code,
+        Code::Unimplemented | Code::PermissionDenied | Code::InvalidArgument
+    )
 }

@@ -125,6 +125,12 @@ pub async fn session(tenant: &str, typed: &str, connection: &Connection) -> Resu
     })
 }
 
+/// Returns the id of an agent as the filter writes it. That keeps the oldest one that the log has.
+pub async fn agent(tenant: &str, typed: &str, connection: &Connection) -> Result<String> {
+    let mut all = recorded(tenant, Dimension::Agent, typed, connection).await?;
+    Ok(all.pop().unwrap_or_default())
+}
+
 /// Replaces each start key of a query with its spellings, and adds the digests of credentials.
 pub async fn query(
     mut query: v1::LineageQuestion,
@@ -228,6 +234,13 @@ pub async fn session_filter(
     filter.subjects.sort();
     filter.subjects.dedup();
 
+    filter.agent_id = agent(tenant, &filter.agent_id, connection).await?;
+    filter.tool = recorded(tenant, Dimension::Tool, &filter.tool, connection)
+        .await?
+        .into_iter()
+        .next()
+        .unwrap_or_default();
+
     let mut resources = recorded(tenant, Dimension::Resource, &filter.resource, connection)
         .await?
         .into_iter();
@@ -314,6 +327,7 @@ fn spell(dimension: Dimension, typed: &str, keys: &[PseudonymKey]) -> Vec<String
         }
         Dimension::Session
         | Dimension::ParentSession
+        | Dimension::Agent
         | Dimension::Credential
         | Dimension::Server => Spellings::of_id(&redactor, keys, typed)
             .pseudonymous()

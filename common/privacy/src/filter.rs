@@ -48,8 +48,8 @@ impl EventFilter {
             || self.redactor.may_match(encoded_event)
     }
 
-    /// Filters an event, and returns whether it changed. The names that bind a session stay: see
-    /// [`session_ids`] and [`rename_initiator`].
+    /// Filters an event, and returns whether it changed. The names that the ledger keeps state for
+    /// stay: see [`session_ids`], [`agent_ids`] and [`rename_initiator`].
     pub fn filter(&self, event: &mut v1::Event) -> bool {
         let mut is_changed = false;
         fields::visit(event, &mut |field, text| {
@@ -61,9 +61,20 @@ impl EventFilter {
         is_changed
     }
 
-    /// Filters the names that bind a session, as for a session that no ledger knows yet.
+    /// Returns whether [`Self::filter_new_names`] would change an event, which does not depend on
+    /// the key. The event stays as it is.
+    pub fn would_change_names(&self, event: &mut v1::Event) -> bool {
+        let would_change = |name: &str| self.field(Field::Id, name).is_some();
+        let initiator = event.initiator();
+        initiator.is_some_and(|it| would_change(&it.issuer) || would_change(&it.subject))
+            || session_ids(event).any(|id| would_change(id))
+            || agent_ids(event).any(|id| would_change(id))
+    }
+
+    /// Filters session ids, agent ids and the initiator, as for a ledger that knows none of them.
     pub fn filter_new_names(&self, event: &mut v1::Event) {
         session_ids(event).for_each(|id| *id = self.id(id).into_owned());
+        agent_ids(event).for_each(|id| *id = self.id(id).into_owned());
         if let Some(initiator) = event
             .attribution
             .as_mut()
@@ -177,6 +188,47 @@ pub fn session_ids(event: &mut v1::Event) -> impl Iterator<Item = &mut String> {
         .iter_mut()
         .flat_map(|session| [&mut session.session_id, &mut session.parent_session_id])
         .chain(other)
+}
+
+/// Returns every agent id in an event. The name of its agent counts as one if it repeats the id.
+pub fn agent_ids(event: &mut v1::Event) -> impl Iterator<Item = &mut String> {
+    let mut ids = Vec::new();
+    let mut principals = Vec::new();
+    if let Some(attribution) = &mut event.attribution {
+        if let Some(agent) = &mut attribution.agent {
+            ids.extend((agent.name == agent.agent_id).then_some(&mut agent.name));
+            ids.push(&mut agent.agent_id);
+        }
+        principals.push(&mut attribution.initiator);
+        for hop in &mut attribution.delegation {
+            principals.extend([&mut hop.from, &mut hop.to]);
+        }
+    }
+
+    match &mut event.body {
+        Some(Body::SubAgentSpawned(spawn)) => ids.push(&mut spawn.child_agent_id),
+        Some(Body::HandedOff(handoff)) => principals.push(&mut handoff.to),
+        Some(Body::ApprovalRequested(request)) => principals.push(&mut request.requester),
+        Some(Body::ApprovalResolved(resolution)) => principals.push(&mut resolution.approver),
+        Some(Body::IdentityLinked(link)) => {
+            principals.extend([&mut link.principal, &mut link.linked]);
+        }
+        _ => (),
+    }
+
+    let agents = principals
+        .into_iter()
+        .flatten()
+        .filter(|principal| principal.kind() == v1::PrincipalKind::Agent);
+    ids.into_iter()
+        .chain(agents.map(|agent| &mut agent.subject))
+}
+
+/// Replaces one agent id wherever an event has it.
+pub fn rename_agents(event: &mut v1::Event, given: &str, spelling: &str) {
+    for id in agent_ids(event).filter(|id| *id == given) {
+        spelling.clone_into(id);
+    }
 }
 
 /// Sets the initiator's subject. Owners that are spelled `filtered` get the same subject, so that

@@ -1,5 +1,6 @@
 //! Activation of rule sets and apply versions. Each takes effect at the entry after its command.
 
+use proofline_format::{tool_maps_digest, unpack_bundle};
 use proofline_proto::{feature::Feature, logs, v1};
 
 use crate::commands::erasure;
@@ -10,7 +11,6 @@ use crate::ids::EntryIndex;
 use crate::index::link_keys;
 use crate::limits::{BUNDLE_PART_BYTES_MAX, BUNDLE_PARTS_MAX, REASON_BYTES_MAX};
 use crate::model::apply_error::ApplyError;
-use crate::model::bundle::{tool_maps_digest, unpack_bundle};
 use crate::model::refusal::Refusal;
 use crate::prepare::versions;
 use crate::rules::{ENGINE, RuleSet};
@@ -49,7 +49,10 @@ pub(crate) fn active(store: &impl Store) -> Result<Option<(RuleSet, Option<Hash>
     };
     let rules = RuleSet::parse_activated(&row.rules).map_err(|_| damaged())?;
     if rules.digest().0.as_slice() == row.digest {
-        Ok(Some((rules, row.bundle.as_ref().map(tool_maps_digest))))
+        Ok(Some((
+            rules,
+            row.bundle.as_ref().map(tool_maps_digest).map(Hash),
+        )))
     } else {
         Err(damaged())
     }
@@ -147,7 +150,8 @@ fn activate(
     let files = bundle
         .as_ref()
         .map(|bundle| unpack_bundle(&bundle.files, &bundle.deflated))
-        .transpose()?;
+        .transpose()
+        .map_err(|malformed| Refusal::Malformed(malformed.0))?;
 
     let rules_file = files
         .into_iter()
@@ -190,7 +194,7 @@ fn activate(
     };
     writes.put(Table::RuleSets, key::entry(index), &row);
     ledger.rules = Some(rules);
-    ledger.tool_maps = row.bundle.as_ref().map(tool_maps_digest);
+    ledger.tool_maps = row.bundle.as_ref().map(tool_maps_digest).map(Hash);
     Ok(())
 }
 

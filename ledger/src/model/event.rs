@@ -4,12 +4,12 @@ mod lists;
 
 use std::{borrow::Cow, collections::BTreeSet};
 
+pub(crate) use proofline_format::is_identifier;
+use proofline_format::{is_currency, is_token_access};
 use proofline_proto::{feature::Feature, v1};
 
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::limits::{
-    EVENT_LIST_MAX, ID_BYTES_MAX, KEY_NAME_BYTES_MAX, OUTLET_ID_BYTES_MAX, TOKEN_LIFETIME_MAX_S,
-};
+use crate::limits::{KEY_NAME_BYTES_MAX, OUTLET_ID_BYTES_MAX, TOKEN_LIFETIME_MAX_S};
 
 /// Returns an event's age by its collector's clock; 0 if it has no timestamp.
 pub(crate) fn age_ns(event: &v1::Event, now: UnixNanos) -> u64 {
@@ -48,21 +48,6 @@ pub(crate) fn facts_tenant(event: &v1::Event) -> Cow<'_, str> {
     } else {
         event.tenant_id.as_str().into()
     }
-}
-
-/// Returns whether a string is a valid identifier: non-empty, within the length limit, without
-/// control characters.
-#[must_use]
-pub(crate) fn is_identifier(text: &str) -> bool {
-    !text.is_empty() && text.len() <= ID_BYTES_MAX && !has_control(text)
-}
-
-fn has_control(text: &str) -> bool {
-    // Nearly every name is printable ASCII. A loop without an early exit can be vectorized.
-    let is_plain = text.bytes().fold(true, |is_plain, byte| {
-        is_plain & matches!(byte, b' '..=b'~')
-    });
-    !is_plain && text.chars().any(char::is_control)
 }
 
 /// Returns whether a string is a valid log or node key name by the rules of the verifier and C2SP,
@@ -357,24 +342,6 @@ fn is_well_formed_token_request(event: &v1::Event) -> bool {
             && is_token_access(&request.audience, &request.scopes)
             && (1..=TOKEN_LIFETIME_MAX_S).contains(&request.lifetime_s)
     })
-}
-
-/// Returns whether a token can have an audience and scopes. A scope has no blank, quote or
-/// backslash (RFC 6749, section 3.3).
-#[must_use]
-pub fn is_token_access(audience: &str, scopes: &[String]) -> bool {
-    let is_plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\\');
-    let is_scope = |scope: &String| is_identifier(scope) && scope.bytes().all(is_plain);
-
-    is_identifier(audience)
-        && (1..=EVENT_LIST_MAX).contains(&scopes.len())
-        && scopes.iter().all(is_scope)
-}
-
-/// Returns whether a text has the form of a currency code of ISO 4217.
-#[must_use]
-pub fn is_currency(code: &str) -> bool {
-    code.len() == 3 && code.bytes().all(|letter| letter.is_ascii_uppercase())
 }
 
 fn field_of(part: &'static str) -> &'static str {

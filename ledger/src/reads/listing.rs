@@ -33,7 +33,9 @@ use crate::storage::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 pub use crate::entry::{entries, entry};
 pub use agents::agents;
 pub use approval_wait::over_by;
-pub use bindings::{find_issuers, session_binding, session_binding_for, session_project};
+pub use bindings::{
+    find_issuers, is_agent_known, session_binding, session_binding_for, session_project,
+};
 #[doc(hidden)]
 pub use calls::{calls, ended_call, has_request_key, open_calls, shares_call};
 pub use containment::{ContainmentEntry, containment_changes, containment_statuses, containments};

@@ -4344,6 +4344,7 @@ type GetSessionBindingRequest struct {
 	TenantId      string                 `protobuf:"bytes,2,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
 	SessionId     string                 `protobuf:"bytes,3,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Vantage       Vantage                `protobuf:"varint,4,opt,name=vantage,proto3,enum=proofline.v1.Vantage" json:"vantage,omitempty"` // whose `project` to return
+	AgentId       string                 `protobuf:"bytes,5,opt,name=agent_id,json=agentId,proto3" json:"agent_id,omitempty"`             // if set, the response has `agent_known`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4406,6 +4407,13 @@ func (x *GetSessionBindingRequest) GetVantage() Vantage {
 	return Vantage_VANTAGE_UNSPECIFIED
 }
 
+func (x *GetSessionBindingRequest) GetAgentId() string {
+	if x != nil {
+		return x.AgentId
+	}
+	return ""
+}
+
 type GetSessionBindingResponse struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Known           bool                   `protobuf:"varint,1,opt,name=known,proto3" json:"known,omitempty"` // the session has an entry, in this log or an earlier one
@@ -4416,6 +4424,7 @@ type GetSessionBindingResponse struct {
 	Project         []byte                 `protobuf:"bytes,6,opt,name=project,proto3" json:"project,omitempty"`                            // the first `collector_memory.project` of the session or a descendant
 	PurposeId       string                 `protobuf:"bytes,7,opt,name=purpose_id,json=purposeId,proto3" json:"purpose_id,omitempty"`       // the purpose that the session itself is bound to
 	ProjectPath     []byte                 `protobuf:"bytes,8,opt,name=project_path,json=projectPath,proto3" json:"project_path,omitempty"` // that of the same event as `project`
+	AgentKnown      bool                   `protobuf:"varint,9,opt,name=agent_known,json=agentKnown,proto3" json:"agent_known,omitempty"`   // the request's `agent_id` has an entry, a registration or a containment, or the collector's registration names it
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -4504,6 +4513,13 @@ func (x *GetSessionBindingResponse) GetProjectPath() []byte {
 		return x.ProjectPath
 	}
 	return nil
+}
+
+func (x *GetSessionBindingResponse) GetAgentKnown() bool {
+	if x != nil {
+		return x.AgentKnown
+	}
+	return false
 }
 
 type ListErasuresRequest struct {
@@ -10575,13 +10591,14 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x12FindEventsResponse\x12\x18\n" +
 	"\aindexes\x18\x01 \x03(\x04R\aindexes\x12#\n" +
 	"\rapply_version\x18\x02 \x01(\rR\fapplyVersion\x12#\n" +
-	"\rwhole_history\x18\x03 \x01(\bR\fwholeHistory\"\xaa\x01\n" +
+	"\rwhole_history\x18\x03 \x01(\bR\fwholeHistory\"\xc5\x01\n" +
 	"\x18GetSessionBindingRequest\x12!\n" +
 	"\fcollector_id\x18\x01 \x01(\tR\vcollectorId\x12\x1b\n" +
 	"\ttenant_id\x18\x02 \x01(\tR\btenantId\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x03 \x01(\tR\tsessionId\x12/\n" +
-	"\avantage\x18\x04 \x01(\x0e2\x15.proofline.v1.VantageR\avantage\"\xbb\x02\n" +
+	"\avantage\x18\x04 \x01(\x0e2\x15.proofline.v1.VantageR\avantage\x12\x19\n" +
+	"\bagent_id\x18\x05 \x01(\tR\aagentId\"\xdc\x02\n" +
 	"\x19GetSessionBindingResponse\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\bR\x05known\x125\n" +
 	"\tinitiator\x18\x02 \x01(\v2\x17.proofline.v1.PrincipalR\tinitiator\x12*\n" +
@@ -10591,7 +10608,9 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\aproject\x18\x06 \x01(\fR\aproject\x12\x1d\n" +
 	"\n" +
 	"purpose_id\x18\a \x01(\tR\tpurposeId\x12!\n" +
-	"\fproject_path\x18\b \x01(\fR\vprojectPathB\f\n" +
+	"\fproject_path\x18\b \x01(\fR\vprojectPath\x12\x1f\n" +
+	"\vagent_known\x18\t \x01(\bR\n" +
+	"agentKnownB\f\n" +
 	"\n" +
 	"_has_calls\"N\n" +
 	"\x13ListErasuresRequest\x12!\n" +

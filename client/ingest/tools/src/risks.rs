@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proofline_ledger::limits::EVENT_LIST_MAX;
+use proofline_format::limits::EVENT_LIST_MAX;
 use proofline_proto::risk::{ROUTINE_STEP, Risk, is_naming_tag};
 use proofline_proto::v1;
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use proofline_ledger::unpack_bundle;
+use proofline_format::unpack_bundle;
 use proofline_proto::{
     feature::Feature,
     v1::{self, event::Body},

@@ -179,7 +179,7 @@ impl TryFrom<RawAmount> for AmountSpec {
         };
 
         match written.currency {
-            Some(code) if !proofline_ledger::is_currency(&code) => Err(AmountError::Currency(code)),
+            Some(code) if !proofline_format::is_currency(&code) => Err(AmountError::Currency(code)),
             currency => Ok(Self {
                 source,
                 currency: currency.unwrap_or_default(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proofline_ledger::{is_token_access, limits::TOKEN_LIFETIME_MAX_S};
+use proofline_format::{is_token_access, limits::TOKEN_LIFETIME_MAX_S};
 use proofline_proto::v1::{self, CallEffect};
 use serde::Deserialize;
 use serde_json::{Map, Value};

@@ -209,7 +209,8 @@ struct ProfileFile {
     logs: Vec<LogTable>,
     /// The directory with each tenant's `pseudonym.key` and `digest.key`. Default: `tenant-keys`
     /// beside the profile.
-    tenant_keys: Option<PathBuf>,
+    #[serde(default, rename = "tenant_keys")]
+    _tenant_keys: IgnoredAny,
     /// The collector that owns the profile: `id`, the signing `key`, and optionally `tenant` and
     /// `vantage`.
     #[serde(default, rename = "collector")]
@@ -253,19 +254,6 @@ impl ProfileFile {
             })
             .collect()
     }
-}
-
-/// Returns the directory of the tenants' keys for the profile in a file.
-pub(crate) fn tenant_keys_directory(profile: &Path) -> Result<PathBuf, ProfileError> {
-    let named = if profile.is_file() {
-        ProfileFile::read(profile)?.tenant_keys
-    } else {
-        None
-    };
-    Ok(profile
-        .parent()
-        .unwrap_or(Path::new(""))
-        .join(named.unwrap_or_else(|| "tenant-keys".into())))
 }
 
 fn parse_endpoints(texts: &[String]) -> Result<Vec<Endpoint>, ProfileError> {

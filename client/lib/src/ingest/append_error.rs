@@ -10,7 +10,7 @@ use crate::{
         journal::JournalError,
         lane::{EVENT_BYTES_MAX, Epoch, LaneError, Sequence},
     },
-    privacy::PrivacyError,
+    privacy::{KeyError, PrivacyError},
 };
 
 /// An error appending events. Events already in the journal stay there, and are sent the next time
@@ -98,10 +98,16 @@ impl From<PrivacyError> for AppendError {
     fn from(error: PrivacyError) -> Self {
         let (path, source) = match error {
             PrivacyError::Call(error) => return Self::Call(error),
-            PrivacyError::KeyFile { path, source } => (path, source),
+            PrivacyError::Key(KeyError::File { path, source }) => (path, source),
             other => ("the privacy filter's keys".into(), io::Error::other(other)),
         };
         Self::Journal(JournalError::File { path, source })
+    }
+}
+
+impl From<KeyError> for AppendError {
+    fn from(error: KeyError) -> Self {
+        PrivacyError::Key(error).into()
     }
 }
 

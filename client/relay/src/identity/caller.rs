@@ -158,6 +158,12 @@ impl Caller {
         })
     }
 
+    /// Returns the ids of the agents that its configuration lists.
+    pub(crate) fn agent_ids(&self) -> impl Iterator<Item = String> {
+        let listed = self.config.agents.iter();
+        listed.map(|id| format!("{id}{}", self.suffix))
+    }
+
     /// Returns the person who is meant, if this caller may name them.
     pub(crate) fn initiator(&self, named: Option<&str>) -> Result<v1::Principal, ApiError> {
         let subject = allowed(named, &self.config.subjects)

@@ -14,7 +14,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proofline_client::{CallError, Client, Link};
+use proofline_client::{CallError, Client, Link, has_address};
 use proofline_ledger::event_targets;
 use proofline_proto::relayed::product_of;
 use proofline_proto::{
@@ -236,6 +236,11 @@ impl CacheState {
         };
         if !self.may_cover_sessions() {
             return true;
+        }
+
+        // The ledger may know this agent under its pseudonym, of which no status here says anything.
+        if has_address(agent) {
+            return false;
         }
         let Some(status) = self
             .sessions

@@ -320,7 +320,7 @@ impl ActiveMaps {
             selection,
             apply_version,
             activated_index,
-            bundle_digest: digest.map_or_else(Vec::new, |digest| digest.0.to_vec()),
+            bundle_digest: digest.map_or_else(Vec::new, Vec::from),
         })
     }
 

@@ -259,6 +259,7 @@ impl Sessions {
                 tenant_id: self.registration.tenant_id().to_owned(),
                 session_id: self.pseudonym(&id)?,
                 vantage: self.registration.config.vantage.into(),
+                ..Default::default()
             };
             let Ok(Ok(binding)) = timeout_at(deadline, client.session_binding(&request)).await
             else {
@@ -336,7 +337,13 @@ impl Sessions {
         }
         let has_issuer =
             person.issuer == caller.issuer() || person.issuer == self.pseudonym(caller.issuer())?;
-        if !may_name || !has_issuer || caller.agent(Some(&binding.agent_id)).is_err() {
+        let mut agent = binding.agent_id.clone();
+        for own in caller.agent_ids() {
+            if self.pseudonym(&own)? == binding.agent_id {
+                agent = own;
+            }
+        }
+        if !may_name || !has_issuer || caller.agent(Some(&agent)).is_err() {
             return Ok(None);
         }
 
@@ -344,7 +351,7 @@ impl Sessions {
         let is_default = default.transpose()?.as_ref() == Some(&person.subject);
         Ok(Some(FirstRequest {
             parent: binding.parent_session_id.clone(),
-            agent: binding.agent_id.clone(),
+            agent,
             subject: (!is_default).then(|| person.subject.clone()),
         }))
     }

@@ -8,7 +8,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use proofline_client::{
     ArgumentStorage, Client, Collector, Content, ContentError, ContentLimits, ContentPolicy,
-    ContentQueue, Privacy, PrivacyError, QueueMark,
+    ContentQueue, KeyError, Privacy, PrivacyError, QueueMark,
 };
 use proofline_proto::{
     content::{ARGUMENTS, ContentKind, RESULT},
@@ -252,6 +252,12 @@ impl From<PrivacyError> for Fault {
             PrivacyError::Call(error) => error.into(),
             other => Self::new(FaultCause::DiskError, other.to_string()),
         }
+    }
+}
+
+impl From<KeyError> for Fault {
+    fn from(error: KeyError) -> Self {
+        PrivacyError::Key(error).into()
     }
 }
 

@@ -42,7 +42,44 @@ pub async fn private_action(mut action: Action, connection: &Connection) -> Resu
                 .await?
                 .session_id
         }
+        Action::RevokeAgent(v1::RevokeAgent {
+            tenant_id,
+            agent_id,
+            ..
+        })
+        | Action::ChangeAgentState(v1::ChangeAgentState {
+            tenant_id,
+            agent_id,
+            ..
+        })
+        | Action::SignOffReview(v1::SignOffReview {
+            tenant_id,
+            agent_id,
+            ..
+        }) => {
+            *agent_id = super::agent(tenant_id, agent_id, connection).await?;
+        }
+        Action::RegisterCollector(collector) => {
+            for id in &mut collector.agents {
+                *id = super::agent(&collector.tenant_id, id, connection).await?;
+            }
+        }
+        Action::PinTool(tool) => {
+            tool.tool_name = current(
+                &tool.tenant_id,
+                Dimension::Tool,
+                &tool.tool_name,
+                connection,
+            )?;
+            tool.server_id = current(
+                &tool.tenant_id,
+                Dimension::Server,
+                &tool.server_id,
+                connection,
+            )?;
+        }
         Action::RegisterAgent(agent) => {
+            agent.agent_id = super::agent(&agent.tenant_id, &agent.agent_id, connection).await?;
             for owner in [&mut agent.business_owner, &mut agent.technical_owner]
                 .into_iter()
                 .chain(&mut agent.revocation_paths)
@@ -64,6 +101,9 @@ pub async fn private_action(mut action: Action, connection: &Connection) -> Resu
                     .extend(all.into_iter().map(|uri| uri + star));
             }
 
+            for tool in &mut purpose.allowed_tools {
+                *tool = current(&purpose.tenant_id, Dimension::Tool, tool, connection)?;
+            }
             purpose.purpose_id = current(
                 &purpose.tenant_id,
                 Dimension::Credential,
@@ -83,8 +123,12 @@ pub async fn targets(typed: &v1::Target, connection: &Connection) -> Result<Vec<
     let tenant = &typed.tenant_id;
     let ids = match typed.kind() {
         TargetKind::Session => recorded(tenant, Dimension::Session, &typed.id, connection).await?,
-        kind @ (TargetKind::Credential | TargetKind::Server | TargetKind::Person) => {
+        kind @ (TargetKind::Agent
+        | TargetKind::Credential
+        | TargetKind::Server
+        | TargetKind::Person) => {
             let dimension = match kind {
+                TargetKind::Agent => Dimension::Agent,
                 TargetKind::Server => Dimension::Server,
                 TargetKind::Person => Dimension::Principal,
                 _ => Dimension::Credential,
@@ -96,15 +140,16 @@ pub async fn targets(typed: &v1::Target, connection: &Connection) -> Result<Vec<
             }
             ids
         }
-        // An agent's id keeps its name, and may contain a slash itself.
+        // An agent's id may contain a slash itself.
         TargetKind::AgentInstance => match typed.id.rsplit_once('/') {
             Some((agent, instance)) => vec![format!(
-                "{agent}/{}",
+                "{}/{}",
+                super::agent(tenant, agent, connection).await?,
                 current(tenant, Dimension::Credential, instance, connection)?
             )],
             None => vec![typed.id.clone()],
         },
-        TargetKind::Agent | TargetKind::Tenant | TargetKind::Unspecified => vec![typed.id.clone()],
+        TargetKind::Tenant | TargetKind::Unspecified => vec![typed.id.clone()],
     };
 
     Ok(ids

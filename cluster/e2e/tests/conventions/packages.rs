@@ -20,13 +20,19 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("proofline-proto", &[], &[]),
     (
         "proofline-ledger",
-        &["proofline-proto"],
+        &["proofline-format", "proofline-proto"],
         &["proofline-verifier"],
     ),
     (
         "proofline-ledger-tests",
         &[],
         &["proofline-ledger", "proofline-proto", "proofline-verifier"],
+    ),
+    ("proofline-format", &["proofline-proto"], &[]),
+    (
+        "proofline-filter",
+        &["proofline-format", "proofline-privacy", "proofline-proto"],
+        &[],
     ),
     ("proofline-proofs", &["proofline-proto"], &[]),
     (
@@ -64,6 +70,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         "proofline-client",
         &[
             "proofline-backup",
+            "proofline-filter",
             "proofline-privacy",
             "proofline-proto",
             "proofline-verifier",
@@ -106,8 +113,8 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ),
     (
         "proofline-tools",
-        &["proofline-ledger", "proofline-privacy", "proofline-proto"],
-        &[],
+        &["proofline-format", "proofline-privacy", "proofline-proto"],
+        &["proofline-ledger"],
     ),
     (
         "proofline-traces",
@@ -258,7 +265,11 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ("proofline-benches", LIBRARIES, LIBRARIES),
     // Copies of the shipped sources with bugs that can be chosen: nothing that is shipped may use
     // them.
-    ("proofline-ledger-planted", &["proofline-proto"], &[]),
+    (
+        "proofline-ledger-planted",
+        &["proofline-format", "proofline-proto"],
+        &[],
+    ),
     (
         "proofline-node-planted",
         &[

@@ -224,10 +224,10 @@ async fn in_the_name_of_a_collector(kit: &Kit, identity: &str) -> Vec<Called> {
         ..Default::default()
     };
     let binding = v1::GetSessionBindingRequest {
-        vantage: 0,
         collector_id: id(),
         tenant_id: TENANT.to_owned(),
         session_id: "s".to_owned(),
+        ..Default::default()
     };
     let about = About::Tenant;
     vec![

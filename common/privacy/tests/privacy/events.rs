@@ -170,7 +170,12 @@ fn filtering_preserves_ownership() {
 
 /// Builds a message in which every string is an address that names its field. Of a `oneof`, only
 /// `body` is set.
-fn filled(message: &MessageDescriptor, path: &str, body: &str) -> DynamicMessage {
+fn filled(
+    message: &MessageDescriptor,
+    path: &str,
+    body: &str,
+    kind: v1::PrincipalKind,
+) -> DynamicMessage {
     let mut built = DynamicMessage::new(message.clone());
     for field in message
         .fields()
@@ -181,7 +186,8 @@ fn filled(message: &MessageDescriptor, path: &str, body: &str) -> DynamicMessage
             Kind::String => {
                 Value::String(format!("<{}@acme.example>", path.trim_start_matches('.')))
             }
-            Kind::Message(inner) => Value::Message(filled(&inner, &path, body)),
+            Kind::Enum(kinds) if kinds.name() == "PrincipalKind" => Value::EnumNumber(kind.into()),
+            Kind::Message(inner) => Value::Message(filled(&inner, &path, body, kind)),
             _ => continue,
         };
         built.set_field(
@@ -197,7 +203,7 @@ fn filled(message: &MessageDescriptor, path: &str, body: &str) -> DynamicMessage
 }
 
 #[test]
-fn all_but_tenant_and_agent_ids_is_filtered() {
+fn all_but_the_tenant_id_is_filtered() {
     let definition = DescriptorPool::decode(proofline_proto::DESCRIPTORS)
         .unwrap()
         .get_message_by_name("proofline.v1.Event")
@@ -207,23 +213,21 @@ fn all_but_tenant_and_agent_ids_is_filtered() {
         .oneofs()
         .flat_map(|oneof| oneof.fields().collect::<Vec<_>>())
     {
-        let mut event: v1::Event = filled(&definition, "", body.name()).transcode_to().unwrap();
-        filter().filter(&mut event);
-        filter().filter_new_names(&mut event);
-        clear.extend(
-            format!("{event:?}")
-                .split('<')
-                .filter_map(|rest| Some(rest.split_once('@')?.0.to_owned())),
-        );
+        for kind in [v1::PrincipalKind::Human, v1::PrincipalKind::Agent] {
+            let filled = filled(&definition, "", body.name(), kind);
+            let mut event: v1::Event = filled.transcode_to().unwrap();
+            filter().filter(&mut event);
+            assert!(filter().would_change_names(&mut event));
+            filter().filter_new_names(&mut event);
+            assert!(!filter().would_change(&mut event) && !filter().would_change_names(&mut event));
+            clear.extend(
+                format!("{event:?}")
+                    .split('<')
+                    .filter_map(|rest| Some(rest.split_once('@')?.0.to_owned())),
+            );
+        }
     }
-    assert_eq!(
-        Vec::from_iter(clear),
-        [
-            "attribution.agent.agent_id",
-            "sub_agent_spawned.child_agent_id",
-            "tenant_id"
-        ]
-    );
+    assert_eq!(Vec::from_iter(clear), ["tenant_id"]);
 }
 
 const PIECES: &[&str] = &[

@@ -6,9 +6,10 @@ use proofline_proto::v1;
 
 use super::page_start;
 use crate::events::collector_memory;
+use crate::model::{event::is_identifier, target::target_key};
 use crate::storage::fact_rows::{SessionCounts, SessionTraits};
 use crate::storage::key;
-use crate::storage::row::{self, SessionRow};
+use crate::storage::row::{self, AgentRow, SessionRow, TargetRow};
 use crate::storage::scan;
 use crate::storage::store::{Store, StoreFault, Table};
 
@@ -39,8 +40,30 @@ pub fn session_binding(
         has_calls: Some(counts.is_some_and(|counts| counts.calls > 0)),
         project: Vec::new(),
         project_path: Vec::new(),
+        agent_known: false,
         purpose_id: traits.unwrap_or_default().bound_purpose().to_owned(),
     })
+}
+
+/// Returns whether the ledger keeps state for an agent id: its events, its registration or a
+/// containment. A privacy filter must not rename such an agent.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn is_agent_known(store: &impl Store, tenant: &str, agent: &str) -> Result<bool, StoreFault> {
+    if !is_identifier(agent) {
+        return Ok(false);
+    }
+
+    let target = v1::Target {
+        kind: v1::TargetKind::Agent.into(),
+        tenant_id: tenant.to_owned(),
+        id: agent.to_owned(),
+    };
+    Ok(
+        row::read::<AgentRow>(store, Table::Agents, &key::scoped(tenant, agent))?.is_some()
+            || row::read::<TargetRow>(store, Table::Contained, &target_key(&target))?.is_some(),
+    )
 }
 
 /// Returns the digest of the project that collectors of a vantage first named for a session; empty

@@ -176,11 +176,12 @@ impl NodeContext {
             collector_id,
             tenant_id,
             session_id,
+            agent_id,
             ..
         } = request.into_inner();
 
-        self.check_begun()?;
-        if self.active_collector(&caller, &collector_id)?.tenant_id != tenant_id {
+        let registration = self.active_collector(&caller, &collector_id)?;
+        if registration.tenant_id != tenant_id {
             return Err(denied(
                 Reason::LacksRole,
                 format!("collector {collector_id:?} is not registered for tenant {tenant_id:?}"),
@@ -188,7 +189,11 @@ impl NodeContext {
         }
 
         self.read_applied(move |state| {
-            listing::session_binding_for(state, &tenant_id, &session_id, vantage)
+            Ok(GetSessionBindingResponse {
+                agent_known: registration.agents.contains(&agent_id)
+                    || listing::is_agent_known(state, &tenant_id, &agent_id)?,
+                ..listing::session_binding_for(state, &tenant_id, &session_id, vantage)?
+            })
         })
         .await
     }

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use proofline_ledger::limits::EVENT_LIST_MAX;
+use proofline_format::limits::EVENT_LIST_MAX;
 use proofline_proto::v1;
 use serde_json::Value;
 

@@ -2,16 +2,14 @@
 //! content.
 
 use bytes::Bytes;
+use proofline_filter::truncate_event;
 use proofline_proto::v1;
 use prost::Message as _;
 
 use super::Collector;
 use crate::{
     connection::{refusal::Reason, retry::CallError},
-    ingest::{
-        append_error::AppendError, content::ContentQueue, source::SourceEvent,
-        truncation::truncate_event,
-    },
+    ingest::{append_error::AppendError, content::ContentQueue, source::SourceEvent},
     privacy::Privacy,
 };
 

@@ -7,6 +7,7 @@
 
 use std::{collections::HashSet, time::Duration};
 
+use proofline_filter::truncate_event;
 use proofline_proto::{
     clock,
     v1::{self, event::Body},
@@ -23,7 +24,6 @@ use crate::{
         journal::Submission,
         lane::EVENT_BYTES_MAX,
         proposal::{Proposal, ProposalDecision, ProposalResult, ProposeError, observed_now},
-        truncation::truncate_event,
     },
 };
 

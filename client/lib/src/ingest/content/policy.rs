@@ -1,7 +1,9 @@
 //! Turns prompts, arguments and results into payloads: redacted, cut to their limit, and salted.
 
-use std::{borrow::Cow, collections::BTreeSet, fmt, io};
+use std::{collections::BTreeSet, fmt, io};
 
+pub(crate) use proofline_privacy::PAYLOAD_BYTES_MAX;
+use proofline_privacy::cut_text;
 use proofline_proto::{
     content::{
         self, ARGUMENTS, ContentKind, DropReason, DroppedPayload, OWNERS_MAX, PROMPT, RESULT,
@@ -13,13 +15,11 @@ use thiserror::Error;
 
 use crate::{
     ingest::payload::commit_to,
-    privacy::{Privacy, PrivacyError, Redactor},
+    privacy::{KeyError, Privacy},
 };
 
 /// How much of a result is stored.
 pub const RESULT_BYTES_MAX: usize = 2 << 10;
-/// The ledger's size limit for a payload.
-pub(crate) const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 /// How much text after a cut is redacted too, so that a secret which straddles the cut is
 /// recognized.
 const LOOKAHEAD_BYTES: usize = 14 << 10;
@@ -35,7 +35,7 @@ const TEXT: &str = "text/plain";
 pub enum ContentError {
     /// The tenant's digest key cannot be read or created.
     #[error(transparent)]
-    Key(#[from] PrivacyError),
+    Key(#[from] KeyError),
     /// The random number generator failed to produce a salt.
     #[error("the system has no random numbers: {0}")]
     NoRandomness(getrandom::Error),
@@ -145,7 +145,7 @@ impl ContentPolicy {
             ARGUMENTS,
             JSON,
             salt,
-            redact_and_cut(self.0.redactor(), exact),
+            self.0.redactor().redact_payload(exact.as_bytes()),
         );
 
         if let Some(Body::ActionIntent(action)) = &mut intent.body {
@@ -176,7 +176,7 @@ impl ContentPolicy {
         let (media_type, text, original_bytes) = match beginning(result, &mut budget) {
             Value::String(text) => (
                 TEXT,
-                redact(&strict, &text).into_owned(),
+                strict.redact_document(&text).into_owned(),
                 result.as_str().map_or(0, str::len),
             ),
             mut json => {
@@ -186,7 +186,7 @@ impl ContentPolicy {
         };
         let is_cut = budget == 0 || text.len() > RESULT_BYTES_MAX;
         let bytes = if is_cut {
-            cut(&text, RESULT_BYTES_MAX, original_bytes)
+            cut_text(&text, RESULT_BYTES_MAX, original_bytes)
         } else {
             text.into_bytes()
         };
@@ -203,18 +203,7 @@ impl ContentPolicy {
         media_type: &str,
         bytes: &[u8],
     ) -> Result<Content, ContentError> {
-        let bytes = match std::str::from_utf8(bytes) {
-            Ok(text) => redact_and_cut(&self.0.redactor().strict(), text),
-            Err(_) if bytes.len() <= PAYLOAD_BYTES_MAX => bytes.to_vec(),
-            Err(_) => {
-                let mark = content::cut_mark(bytes.len() as u64);
-                [
-                    bytes.split_at(PAYLOAD_BYTES_MAX - mark.len()).0,
-                    mark.as_bytes(),
-                ]
-                .concat()
-            }
-        };
+        let bytes = self.0.redactor().strict().redact_payload(bytes);
         Ok(Content::verbatim(name, media_type, random_salt()?, bytes))
     }
 
@@ -231,34 +220,6 @@ impl ContentPolicy {
                 .update(text.as_bytes());
         }
         Ok(hasher.finalize().into())
-    }
-}
-
-fn redact_and_cut(redactor: &Redactor, text: &str) -> Vec<u8> {
-    let redacted = redact(redactor, text);
-    if redacted.len() > PAYLOAD_BYTES_MAX {
-        cut(&redacted, PAYLOAD_BYTES_MAX, text.len())
-    } else {
-        redacted.into_owned().into_bytes()
-    }
-}
-
-/// JSON is redacted value by value, since its escapes would hide the boundaries of a secret.
-fn redact<'t>(redactor: &Redactor, text: &'t str) -> Cow<'t, str> {
-    let json = text
-        .trim_start()
-        .starts_with(['{', '[', '"'])
-        .then(|| serde_json::from_str::<Value>(text).ok())
-        .flatten();
-    let Some(mut json) = json else {
-        return redactor.redact(text);
-    };
-    let exact = json.clone();
-    redactor.redact_json(&mut json);
-    if json == exact {
-        Cow::Borrowed(text)
-    } else {
-        Cow::Owned(json.to_string())
     }
 }
 
@@ -310,17 +271,6 @@ pub(crate) fn name_owners(event: &mut v1::Event, mut owners: BTreeSet<String>) {
             DroppedPayload::mark(commitment, DropReason::NotErasable);
         }
     }
-}
-
-fn cut(text: &str, limit: usize, original_bytes: usize) -> Vec<u8> {
-    let mark = content::cut_mark(original_bytes as u64);
-    [
-        text.split_at(text.floor_char_boundary(limit - mark.len()))
-            .0,
-        &mark,
-    ]
-    .concat()
-    .into_bytes()
 }
 
 /// Copies a value until `budget` bytes are used, so that a large result costs no more than a small

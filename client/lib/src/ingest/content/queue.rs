@@ -18,6 +18,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use proofline_filter::truncate_event;
 use proofline_proto::{
     content::{DropReason, DroppedPayload},
     v1,
@@ -33,7 +34,7 @@ use super::{
     policy::{Content, PAYLOAD_BYTES_MAX, name_owners},
     sealed_store::{RecordId, SealedStore},
 };
-use crate::{connection::client::Client, ingest::truncation::truncate_event};
+use crate::connection::client::Client;
 
 /// Content that the disk has not taken yet may use this much memory.
 const UNWRITTEN_BYTES_MAX: u64 = 48 << 20;

@@ -781,19 +781,21 @@ class FindEventsResponse(_message.Message):
     def __init__(self, indexes: _Optional[_Iterable[int]] = ..., apply_version: _Optional[int] = ..., whole_history: bool = ...) -> None: ...
 
 class GetSessionBindingRequest(_message.Message):
-    __slots__ = ("collector_id", "tenant_id", "session_id", "vantage")
+    __slots__ = ("collector_id", "tenant_id", "session_id", "vantage", "agent_id")
     COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     VANTAGE_FIELD_NUMBER: _ClassVar[int]
+    AGENT_ID_FIELD_NUMBER: _ClassVar[int]
     collector_id: str
     tenant_id: str
     session_id: str
     vantage: _event_pb2.Vantage
-    def __init__(self, collector_id: _Optional[str] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., vantage: _Optional[_Union[_event_pb2.Vantage, str]] = ...) -> None: ...
+    agent_id: str
+    def __init__(self, collector_id: _Optional[str] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., vantage: _Optional[_Union[_event_pb2.Vantage, str]] = ..., agent_id: _Optional[str] = ...) -> None: ...
 
 class GetSessionBindingResponse(_message.Message):
-    __slots__ = ("known", "initiator", "parent_session_id", "agent_id", "has_calls", "project", "purpose_id", "project_path")
+    __slots__ = ("known", "initiator", "parent_session_id", "agent_id", "has_calls", "project", "purpose_id", "project_path", "agent_known")
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     INITIATOR_FIELD_NUMBER: _ClassVar[int]
     PARENT_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
@@ -802,6 +804,7 @@ class GetSessionBindingResponse(_message.Message):
     PROJECT_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_ID_FIELD_NUMBER: _ClassVar[int]
     PROJECT_PATH_FIELD_NUMBER: _ClassVar[int]
+    AGENT_KNOWN_FIELD_NUMBER: _ClassVar[int]
     known: bool
     initiator: _event_pb2.Principal
     parent_session_id: str
@@ -810,7 +813,8 @@ class GetSessionBindingResponse(_message.Message):
     project: bytes
     purpose_id: str
     project_path: bytes
-    def __init__(self, known: bool = ..., initiator: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., parent_session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., has_calls: bool = ..., project: _Optional[bytes] = ..., purpose_id: _Optional[str] = ..., project_path: _Optional[bytes] = ...) -> None: ...
+    agent_known: bool
+    def __init__(self, known: bool = ..., initiator: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., parent_session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., has_calls: bool = ..., project: _Optional[bytes] = ..., purpose_id: _Optional[str] = ..., project_path: _Optional[bytes] = ..., agent_known: bool = ...) -> None: ...
 
 class ListErasuresRequest(_message.Message):
     __slots__ = ("collector_id", "after")

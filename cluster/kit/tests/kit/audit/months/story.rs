@@ -81,7 +81,7 @@ impl Story {
                 .finalize_xof(),
             running: Vec::new(),
             tokens: Vec::new(),
-            tool_maps_digest: proofline_ledger::tool_maps_digest(&bundle).0.to_vec(),
+            tool_maps_digest: proofline_ledger::tool_maps_digest(&bundle).to_vec(),
         }
     }
 

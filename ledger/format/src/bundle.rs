@@ -8,16 +8,20 @@ use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, 
 use proofline_proto::v1;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
+use thiserror::Error;
 
-use crate::crypto::hash::Hash;
 use crate::limits::{BUNDLE_BYTES_MAX, BUNDLE_FILES_MAX};
-use crate::model::refusal::Refusal;
 
 const NAME_BYTES_MAX: usize = 64;
-const TOO_LARGE: Refusal =
-    Refusal::Malformed("a bundle has 1 to 32 files, with at most 1 MiB of rules and tool maps");
-const NOT_AS_LISTED: Refusal =
-    Refusal::Malformed("the content of the bundle does not have the listed sizes and digests");
+const TOO_LARGE: MalformedBundle =
+    MalformedBundle("a bundle has 1 to 32 files, with at most 1 MiB of rules and tool maps");
+const NOT_AS_LISTED: MalformedBundle =
+    MalformedBundle("the content of the bundle does not have the listed sizes and digests");
+
+/// Why the ledger does not accept a bundle.
+#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
+#[error("{0}")]
+pub struct MalformedBundle(pub &'static str);
 
 /// A file of a bundle.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,8 +37,8 @@ pub struct BundleFile {
 /// Compresses files into a bundle that holds its whole stream.
 ///
 /// # Errors
-/// [`Refusal::Malformed`] if the ledger would not accept them.
-pub fn pack_bundle(files: &[BundleFile]) -> Result<v1::RuleBundle, Refusal> {
+/// [`MalformedBundle`] if the ledger would not accept them.
+pub fn pack_bundle(files: &[BundleFile]) -> Result<v1::RuleBundle, MalformedBundle> {
     let list = |file: &BundleFile| v1::BundledFile {
         name: file.name.clone(),
         tool_maps: file.tool_maps.clone(),
@@ -57,14 +61,14 @@ pub fn pack_bundle(files: &[BundleFile]) -> Result<v1::RuleBundle, Refusal> {
             deflated,
         }),
         Ok(Status::Ok | Status::BufError) | Err(_) => {
-            Err(Refusal::Malformed("the bundle cannot be compressed"))
+            Err(MalformedBundle("the bundle cannot be compressed"))
         }
     }
 }
 
 /// Digests the tool maps of a bundle. It stays the same when only the rules change.
 #[must_use]
-pub fn tool_maps_digest(bundle: &v1::RuleBundle) -> Hash {
+pub fn tool_maps_digest(bundle: &v1::RuleBundle) -> [u8; 32] {
     let maps = bundle
         .files
         .iter()
@@ -73,17 +77,17 @@ pub fn tool_maps_digest(bundle: &v1::RuleBundle) -> Hash {
         files: maps.cloned().collect(),
         ..Default::default()
     };
-    Hash(Sha256::digest(listed.encode_to_vec()).into())
+    Sha256::digest(listed.encode_to_vec()).into()
 }
 
 /// Inflates a whole stream, and checks it against the list of its files.
 ///
 /// # Errors
-/// [`Refusal::Malformed`].
+/// [`MalformedBundle`].
 pub fn unpack_bundle(
     listed: &[v1::BundledFile],
     deflated: &[u8],
-) -> Result<Vec<BundleFile>, Refusal> {
+) -> Result<Vec<BundleFile>, MalformedBundle> {
     let size = check_list(listed)?;
 
     // One spare byte lets a stream that is longer than listed show in `total_out`.
@@ -106,7 +110,7 @@ pub fn unpack_bundle(
             .filter(|bytes| Sha256::digest(bytes).as_slice() == file.sha256)
             .ok_or(NOT_AS_LISTED)?;
         let text = String::from_utf8(bytes.to_vec())
-            .map_err(|_| Refusal::Malformed("a file of the bundle is not UTF-8"))?;
+            .map_err(|_| MalformedBundle("a file of the bundle is not UTF-8"))?;
         Ok(BundleFile {
             name: file.name.clone(),
             tool_maps: file.tool_maps.clone(),
@@ -117,7 +121,7 @@ pub fn unpack_bundle(
 }
 
 /// Returns the inflated size.
-fn check_list(listed: &[v1::BundledFile]) -> Result<usize, Refusal> {
+fn check_list(listed: &[v1::BundledFile]) -> Result<usize, MalformedBundle> {
     let is_name = |name: &String| {
         (1..=NAME_BYTES_MAX).contains(&name.len())
             && name
@@ -128,7 +132,7 @@ fn check_list(listed: &[v1::BundledFile]) -> Result<usize, Refusal> {
         .iter()
         .all(|file| is_name(&file.name) && file.tool_maps.iter().all(is_name))
     {
-        return Err(Refusal::Malformed(
+        return Err(MalformedBundle(
             "the name of a file or tool map must be 1 to 64 letters, digits, `-`, `_` or `.`",
         ));
     }
@@ -138,7 +142,7 @@ fn check_list(listed: &[v1::BundledFile]) -> Result<usize, Refusal> {
         .filter(|file| file.tool_maps.is_empty())
         .count();
     if rule_files > 1 {
-        return Err(Refusal::Malformed("a bundle has at most one file of rules"));
+        return Err(MalformedBundle("a bundle has at most one file of rules"));
     }
 
     let size = listed

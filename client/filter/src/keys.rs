@@ -11,12 +11,40 @@ use proofline_proto::{
     durable::{IfExists, write_secret_file},
     text_file::read_text,
 };
-
-use super::PrivacyError;
-use crate::connection::profile::tenant_keys_directory;
+use serde::Deserialize;
+use thiserror::Error;
 
 const PSEUDONYM_FILE: &str = "pseudonym.key";
 const DIGEST_FILE: &str = "digest.key";
+
+/// A tenant's keys cannot be read or written. An event that needs them must not be sent.
+#[derive(Debug, Error)]
+pub enum KeyError {
+    /// A key file cannot be read or written.
+    #[error("cannot use the key file {path}: {source}")]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The I/O error.
+        source: io::Error,
+    },
+    /// A key file has a line that is no key, or has no key.
+    #[error("{path}, line {line}: expected a key of 64 hex digits; restore the file from a copy")]
+    Form {
+        /// The file.
+        path: PathBuf,
+        /// The line, from 1.
+        line: usize,
+    },
+    /// The profile, which says where the keys are, cannot be read.
+    #[error("cannot read the profile {path}: {source}")]
+    Profile {
+        /// The profile.
+        path: PathBuf,
+        /// The I/O or syntax error.
+        source: io::Error,
+    },
+}
 
 /// Locates the keys of tenants. It reads the files on every call.
 #[derive(Clone, Debug)]
@@ -86,8 +114,8 @@ impl TenantKeys {
     /// Reads a file with one key on each line. Returns no keys if it does not exist.
     ///
     /// # Errors
-    /// [`PrivacyError::KeyFile`] and [`PrivacyError::KeyForm`].
-    pub fn read_file(path: &Path) -> Result<Vec<PseudonymKey>, PrivacyError> {
+    /// [`KeyError::File`] and [`KeyError::Form`].
+    pub fn read_file(path: &Path) -> Result<Vec<PseudonymKey>, KeyError> {
         let text = match read_text(path) {
             Ok(text) => text,
             Err(error)
@@ -99,14 +127,14 @@ impl TenantKeys {
                 return Ok(Vec::new());
             }
             Err(source) => {
-                return Err(PrivacyError::KeyFile {
+                return Err(KeyError::File {
                     path: path.to_owned(),
                     source,
                 });
             }
         };
 
-        let malformed = |line| PrivacyError::KeyForm {
+        let malformed = |line| KeyError::Form {
             path: path.to_owned(),
             line,
         };
@@ -133,21 +161,19 @@ impl TenantKeys {
     /// Creates a file with one new key, unless it exists, and returns the file's first key.
     ///
     /// # Errors
-    /// [`PrivacyError::KeyFile`] and [`PrivacyError::KeyForm`].
-    pub fn create_file(path: &Path) -> Result<PseudonymKey, PrivacyError> {
+    /// [`KeyError::File`] and [`KeyError::Form`].
+    pub fn create_file(path: &Path) -> Result<PseudonymKey, KeyError> {
         match random_key().and_then(|key| write(path, &[key], IfExists::Kept)) {
-            Err(source) if source.kind() != io::ErrorKind::AlreadyExists => {
-                Err(PrivacyError::KeyFile {
-                    path: path.to_owned(),
-                    source,
-                })
-            }
+            Err(source) if source.kind() != io::ErrorKind::AlreadyExists => Err(KeyError::File {
+                path: path.to_owned(),
+                source,
+            }),
             // Of two programs that create a key at once, both use the one that was written first.
             Ok(()) | Err(_) => {
                 Self::read_file(path)?
                     .into_iter()
                     .next()
-                    .ok_or_else(|| PrivacyError::KeyForm {
+                    .ok_or_else(|| KeyError::Form {
                         path: path.to_owned(),
                         line: 1,
                     })
@@ -158,8 +184,8 @@ impl TenantKeys {
     /// Returns a tenant's pseudonym keys, the current one first. Creates none.
     ///
     /// # Errors
-    /// [`PrivacyError`] if a file exists and cannot be read.
-    pub fn pseudonym_keys(&self, tenant: &str) -> Result<Vec<PseudonymKey>, PrivacyError> {
+    /// [`KeyError`] if a file exists and cannot be read.
+    pub fn pseudonym_keys(&self, tenant: &str) -> Result<Vec<PseudonymKey>, KeyError> {
         let mut keys = Vec::new();
         for path in self.pseudonym_files(tenant)? {
             add_new(&mut keys, Self::read_file(&path)?);
@@ -170,8 +196,8 @@ impl TenantKeys {
     /// Returns a tenant's pseudonym keys, and creates one if there is none.
     ///
     /// # Errors
-    /// [`PrivacyError`] if a file cannot be read or written.
-    pub fn ensure_pseudonym_keys(&self, tenant: &str) -> Result<Vec<PseudonymKey>, PrivacyError> {
+    /// [`KeyError`] if a file cannot be read or written.
+    pub fn ensure_pseudonym_keys(&self, tenant: &str) -> Result<Vec<PseudonymKey>, KeyError> {
         let keys = self.pseudonym_keys(tenant)?;
         if keys.is_empty() {
             Ok(vec![self.create(tenant, PSEUDONYM_FILE)?])
@@ -183,8 +209,8 @@ impl TenantKeys {
     /// Returns a tenant's digest key, if there is one.
     ///
     /// # Errors
-    /// [`PrivacyError`] if a file exists and cannot be read.
-    pub fn digest_key(&self, tenant: &str) -> Result<Option<[u8; 32]>, PrivacyError> {
+    /// [`KeyError`] if a file exists and cannot be read.
+    pub fn digest_key(&self, tenant: &str) -> Result<Option<[u8; 32]>, KeyError> {
         for path in self.files(tenant, DIGEST_FILE)? {
             if let Some(key) = Self::read_file(&path)?.first() {
                 return Ok(Some(*key.as_bytes()));
@@ -196,8 +222,8 @@ impl TenantKeys {
     /// Returns a tenant's digest key, and creates it if it is missing.
     ///
     /// # Errors
-    /// [`PrivacyError`] if a file cannot be read or written.
-    pub fn ensure_digest_key(&self, tenant: &str) -> Result<[u8; 32], PrivacyError> {
+    /// [`KeyError`] if a file cannot be read or written.
+    pub fn ensure_digest_key(&self, tenant: &str) -> Result<[u8; 32], KeyError> {
         self.digest_key(tenant)?
             .map_or_else(|| Ok(*self.create(tenant, DIGEST_FILE)?.as_bytes()), Ok)
     }
@@ -206,36 +232,35 @@ impl TenantKeys {
     /// key stays current.
     ///
     /// # Errors
-    /// [`PrivacyError`] if a file cannot be read or written.
+    /// [`KeyError`] if a file cannot be read or written.
     pub fn add_pseudonym_keys(
         &self,
         tenant: &str,
         older: Vec<PseudonymKey>,
-    ) -> Result<(), PrivacyError> {
+    ) -> Result<(), KeyError> {
         let mut keys = self.pseudonym_keys(tenant)?;
         add_new(&mut keys, older);
         let path = self.shared_file(tenant, PSEUDONYM_FILE)?;
-        write(&path, &keys, IfExists::Replaced)
-            .map_err(|source| PrivacyError::KeyFile { path, source })
+        write(&path, &keys, IfExists::Replaced).map_err(|source| KeyError::File { path, source })
     }
 
     /// Makes a new key the current pseudonym key. The others stay in the shared file.
     ///
     /// # Errors
-    /// [`PrivacyError`] if a file cannot be read or written.
-    pub fn rotate_pseudonym_key(&self, tenant: &str) -> Result<(), PrivacyError> {
+    /// [`KeyError`] if a file cannot be read or written.
+    pub fn rotate_pseudonym_key(&self, tenant: &str) -> Result<(), KeyError> {
         let path = self.shared_file(tenant, PSEUDONYM_FILE)?;
         let older = self.pseudonym_keys(tenant)?;
         let written = random_key()
             .and_then(|key| write(&path, &[vec![key], older].concat(), IfExists::Replaced));
-        written.map_err(|source| PrivacyError::KeyFile { path, source })
+        written.map_err(|source| KeyError::File { path, source })
     }
 
     /// Describes a tenant's key files. Creates nothing.
     ///
     /// # Errors
-    /// [`PrivacyError`] if a file exists and cannot be read.
-    pub fn report(&self, tenant: &str) -> Result<KeyReport, PrivacyError> {
+    /// [`KeyError`] if a file exists and cannot be read.
+    pub fn report(&self, tenant: &str) -> Result<KeyReport, KeyError> {
         let existing = |name, paths: Vec<PathBuf>| {
             let shared = self.shared_file(tenant, name)?;
             let mut files = Vec::new();
@@ -259,7 +284,7 @@ impl TenantKeys {
                 is_shared: true,
                 fingerprints: Vec::new(),
             };
-            Ok::<_, PrivacyError>((files.next().unwrap_or(missing), files.collect()))
+            Ok::<_, KeyError>((files.next().unwrap_or(missing), files.collect()))
         };
 
         let (pseudonym, older) = existing(PSEUDONYM_FILE, self.pseudonym_files(tenant)?)?;
@@ -271,7 +296,7 @@ impl TenantKeys {
     }
 
     /// Creates a key in the first directory that is writable.
-    fn create(&self, tenant: &str, name: &str) -> Result<PseudonymKey, PrivacyError> {
+    fn create(&self, tenant: &str, name: &str) -> Result<PseudonymKey, KeyError> {
         use io::ErrorKind::{NotADirectory, PermissionDenied, ReadOnlyFilesystem};
         let mut paths = self.files(tenant, name)?;
         let last = paths
@@ -279,7 +304,7 @@ impl TenantKeys {
             .map_or_else(|| self.shared_file(tenant, name), Ok)?;
         for path in paths {
             match Self::create_file(&path) {
-                Err(PrivacyError::KeyFile { source, .. })
+                Err(KeyError::File { source, .. })
                     if matches!(
                         source.kind(),
                         PermissionDenied | ReadOnlyFilesystem | NotADirectory
@@ -290,7 +315,7 @@ impl TenantKeys {
         Self::create_file(&last)
     }
 
-    fn pseudonym_files(&self, tenant: &str) -> Result<Vec<PathBuf>, PrivacyError> {
+    fn pseudonym_files(&self, tenant: &str) -> Result<Vec<PathBuf>, KeyError> {
         Ok([
             self.files(tenant, PSEUDONYM_FILE)?,
             self.older_files.clone(),
@@ -300,7 +325,7 @@ impl TenantKeys {
 
     /// Returns the shared file, and then the program's own. A profile that was built in memory has
     /// no directory to share.
-    fn files(&self, tenant: &str, name: &str) -> Result<Vec<PathBuf>, PrivacyError> {
+    fn files(&self, tenant: &str, name: &str) -> Result<Vec<PathBuf>, KeyError> {
         let own = self.own_directory.as_ref().map(|own| {
             own.join("tenant-keys")
                 .join(directory_name(tenant))
@@ -314,11 +339,29 @@ impl TenantKeys {
         Ok(files)
     }
 
-    fn shared_file(&self, tenant: &str, name: &str) -> Result<PathBuf, PrivacyError> {
-        let directory = tenant_keys_directory(&self.profile)
-            .map_err(|error| PrivacyError::Profile(Box::new(error)))?;
+    fn shared_file(&self, tenant: &str, name: &str) -> Result<PathBuf, KeyError> {
+        let named = named_directory(&self.profile).map_err(|source| KeyError::Profile {
+            path: self.profile.clone(),
+            source,
+        })?;
+        let beside = self.profile.parent().unwrap_or(Path::new(""));
+        let directory = beside.join(named.unwrap_or_else(|| "tenant-keys".into()));
         Ok(directory.join(directory_name(tenant)).join(name))
     }
+}
+
+/// Returns a profile's `tenant_keys`.
+fn named_directory(profile: &Path) -> io::Result<Option<PathBuf>> {
+    #[derive(Deserialize)]
+    struct Profile {
+        tenant_keys: Option<PathBuf>,
+    }
+
+    if !profile.is_file() {
+        return Ok(None);
+    }
+    let profile: Profile = toml::from_str(&read_text(profile)?).map_err(io::Error::other)?;
+    Ok(profile.tenant_keys)
 }
 
 fn add_new(keys: &mut Vec<PseudonymKey>, more: Vec<PseudonymKey>) {
@@ -456,7 +499,7 @@ mod tests {
             )
             .unwrap();
             assert!(
-                matches!(keys.ensure_pseudonym_keys("acme"), Err(PrivacyError::KeyForm { line: found, .. }) if found == line)
+                matches!(keys.ensure_pseudonym_keys("acme"), Err(KeyError::Form { line: found, .. }) if found == line)
             );
         }
     }

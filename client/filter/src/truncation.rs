@@ -6,19 +6,13 @@
 
 use std::{cmp::Reverse, collections::BTreeSet, sync::LazyLock};
 
+use proofline_format::limits::{EVENT_BYTES_MAX, EVENT_LIST_MAX as LIST_MAX, ID_BYTES_MAX};
 use proofline_proto::{
     cut,
     v1::{self, event::Body},
 };
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, Value};
-
-use crate::ingest::lane::EVENT_BYTES_MAX;
-
-/// Maximum number of values in a repeated field, anywhere in an event.
-const LIST_MAX: usize = 64;
-/// Maximum length of an id. No step cuts a text shorter than this.
-const ID_BYTES_MAX: usize = 256;
 
 /// Tried in order until the event fits. Resources and their tags decide verdicts, so they are cut
 /// last. The last step leaves less than 50 KB of any event with at most 16 payloads.

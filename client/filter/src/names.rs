@@ -1,0 +1,171 @@
+//! Filters the names that the ledger keeps state for: session ids, agent ids and the initiator.
+//!
+//! The ledger rejects an event whose initiator is not its session's. A renamed session or agent
+//! would lose its history, its registration and its containments. So a name keeps the spelling under
+//! which the ledger knows it, and only a new one gets the current pseudonym.
+
+use proofline_privacy::{agent_ids, rename_agents, rename_initiator, session_ids};
+use proofline_proto::{
+    relayed::product_of,
+    v1::{self, GetSessionBindingRequest, GetSessionBindingResponse},
+};
+use thiserror::Error;
+
+use crate::{filter::TenantFilter, keys::KeyError};
+
+/// The names of an event cannot be filtered yet.
+#[derive(Debug, Error)]
+pub enum NameError {
+    /// The tenant's keys cannot be read or written.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    /// Send this request, and try again with its response.
+    #[error("the ledger has not said how it spells a name")]
+    Unanswered(Box<GetSessionBindingRequest>),
+}
+
+/// Returns the ledger's response to a request, if the caller has it.
+type Responses<'a> = &'a dyn Fn(&GetSessionBindingRequest) -> Option<GetSessionBindingResponse>;
+
+impl TenantFilter {
+    /// Filters the session ids, agent ids and initiator of an event that has passed
+    /// [`Self::filter`], and returns whether it changed. After an error the event is unchanged.
+    ///
+    /// # Errors
+    /// [`NameError`].
+    pub fn filter_names_with(
+        &self,
+        collector_id: &str,
+        event: &mut v1::Event,
+        responses: Responses<'_>,
+    ) -> Result<bool, NameError> {
+        if !self.probe().would_change_names(event) {
+            return Ok(false);
+        }
+
+        let mut filtered = event.clone();
+        let names = Names {
+            filter: self,
+            collector_id,
+            tenant: &event.tenant_id,
+            responses,
+        };
+        for id in session_ids(&mut filtered).filter(|id| self.would_change(id)) {
+            *id = names.session_id(id)?;
+        }
+
+        let agents: Vec<String> = agent_ids(&mut filtered).map(|id| id.clone()).collect();
+        for id in agents.iter().filter(|id| self.would_change(id)) {
+            rename_agents(&mut filtered, id, &names.agent_id(id)?);
+        }
+        names.filter_initiator(&mut filtered)?;
+
+        let is_changed = filtered != *event;
+        *event = filtered;
+        Ok(is_changed)
+    }
+}
+
+/// Finds the spellings of one tenant's names.
+struct Names<'a> {
+    filter: &'a TenantFilter,
+    collector_id: &'a str,
+    tenant: &'a str,
+    responses: Responses<'a>,
+}
+
+impl Names<'_> {
+    fn session_id(&self, id: &str) -> Result<String, NameError> {
+        let spellings = self.filter.spellings(self.tenant, "", id)?;
+        for spelling in spellings.all() {
+            if self.binding(spelling, "")?.known {
+                return Ok(spelling.to_owned());
+            }
+        }
+        Ok(spellings.current().to_owned())
+    }
+
+    fn agent_id(&self, id: &str) -> Result<String, NameError> {
+        // The clear one goes first: a collector's registration may permit only that.
+        let spellings = self.filter.spellings(self.tenant, "", id)?;
+        let hidden = spellings.pseudonymous().iter().map(String::as_str);
+        for spelling in [id].into_iter().chain(hidden) {
+            if self.binding("", spelling)?.agent_known {
+                return Ok(spelling.to_owned());
+            }
+        }
+
+        // A new agent of a product shares the registration and containments of that product.
+        if let Some(product) = product_of(id)
+            && let Some(suffix) = id.strip_prefix(product)
+            && product_of(product).is_none()
+            && !self.filter.would_change(suffix)
+            && self.filter.would_change(product)
+        {
+            return Ok(self.agent_id(product)? + suffix);
+        }
+        Ok(spellings.current().to_owned())
+    }
+
+    fn filter_initiator(&self, event: &mut v1::Event) -> Result<(), NameError> {
+        let Some(given) = event.initiator().cloned() else {
+            return Ok(());
+        };
+        let hides_subject =
+            given.kind() != v1::PrincipalKind::Agent && self.filter.would_change(&given.subject);
+        if !hides_subject && !self.filter.would_change(&given.issuer) {
+            return Ok(());
+        }
+
+        let bound = match &event.session {
+            Some(session) => self.binding(&session.session_id, "")?.initiator,
+            None => None,
+        };
+        let issuer = match &bound {
+            Some(bound) if bound.issuer == given.issuer => given.issuer.clone(),
+            _ => self.filter.pseudonym(self.tenant, &given.issuer)?,
+        };
+
+        if hides_subject {
+            let spellings = self
+                .filter
+                .spellings(self.tenant, &given.issuer, &given.subject)?;
+            let kept =
+                bound.and_then(|bound| spellings.all().find(|spelling| *spelling == bound.subject));
+            rename_initiator(
+                event,
+                spellings.current(),
+                kept.unwrap_or(spellings.current()),
+            );
+        }
+
+        if let Some(initiator) = event
+            .attribution
+            .as_mut()
+            .and_then(|attribution| attribution.initiator.as_mut())
+        {
+            initiator.issuer = issuer;
+        }
+        Ok(())
+    }
+
+    fn binding(&self, session: &str, agent: &str) -> Result<GetSessionBindingResponse, NameError> {
+        let request = GetSessionBindingRequest {
+            collector_id: self.collector_id.to_owned(),
+            tenant_id: self.tenant.to_owned(),
+            session_id: session.to_owned(),
+            agent_id: agent.to_owned(),
+            ..Default::default()
+        };
+        if let Some(cached) = self.filter.cache().bindings.get(&request) {
+            return Ok(cached.clone());
+        }
+
+        let Some(response) = (self.responses)(&request) else {
+            return Err(NameError::Unanswered(Box::new(request)));
+        };
+        let bindings = &mut self.filter.cache().bindings;
+        bindings.insert(request, response.clone());
+        Ok(response)
+    }
+}

@@ -1,0 +1,44 @@
+//! The limits and forms of events and bundles. The ledger judges by them, and tool maps need them
+//! without the rest of the ledger.
+
+mod bundle;
+pub mod limits;
+
+pub use bundle::{BundleFile, MalformedBundle, pack_bundle, tool_maps_digest, unpack_bundle};
+
+use crate::limits::{EVENT_LIST_MAX, ID_BYTES_MAX};
+
+/// Returns whether a string is a valid identifier: non-empty, within the length limit, without
+/// control characters.
+#[must_use]
+#[inline]
+pub fn is_identifier(text: &str) -> bool {
+    !text.is_empty() && text.len() <= ID_BYTES_MAX && !has_control(text)
+}
+
+/// Returns whether a token can have an audience and scopes. A scope has no blank, quote or
+/// backslash (RFC 6749, section 3.3).
+#[must_use]
+pub fn is_token_access(audience: &str, scopes: &[String]) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\\');
+    let is_scope = |scope: &String| is_identifier(scope) && scope.bytes().all(is_plain);
+
+    is_identifier(audience)
+        && (1..=EVENT_LIST_MAX).contains(&scopes.len())
+        && scopes.iter().all(is_scope)
+}
+
+/// Returns whether a text has the form of a currency code of ISO 4217.
+#[must_use]
+pub fn is_currency(code: &str) -> bool {
+    code.len() == 3 && code.bytes().all(|letter| letter.is_ascii_uppercase())
+}
+
+#[inline]
+fn has_control(text: &str) -> bool {
+    // Nearly every name is printable ASCII. A loop without an early exit can be vectorized.
+    let is_plain = text.bytes().fold(true, |is_plain, byte| {
+        is_plain & matches!(byte, b' '..=b'~')
+    });
+    !is_plain && text.chars().any(char::is_control)
+}
