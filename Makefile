@@ -120,7 +120,7 @@ docs-check: build-docs #- fail if a generated page is stale, a link is broken, o
 
 # The last one gives their dependencies the features that clippy has checked them with.
 LIBRARIES := client ledger proofs proto tools traces verifier workspace-hack
-rustdoc: setup #- document the released crates, warnings are errors
+rustdoc: setup #- document the library crates, warnings are errors
 	RUSTDOCFLAGS='-D warnings' cargo doc $(addprefix --package proofline-,$(LIBRARIES)) --lib --no-deps
 
 wasm: #- build proofline-verify.html, the verifier for browsers
@@ -165,7 +165,7 @@ simulation: setup #+ simulate the replicated core with 100 seeds
 months: build-tests #+ compare packs, commands and the console with the truth of 200 random months
 	PROOFLINE_FULL_TESTS=1 PROPTEST_CASES=50 cargo test --workspace --test kit -- audit::months::every_view
 
-year: setup #+ upgrade a ledger of release 0.5.0, and compare it with the truth in each month of a year; needs root (FROM=DIRECTORY has the release)
+year: setup #+ upgrade a ledger of release 0.6.0, and compare it with the truth in each month of a year; needs root (FROM=DIRECTORY has the release)
 	$(if $(FROM),,.ci/releases.sh $(CACHE)/releases)
 	cargo build $(PROGRAMS)
 	PROOFLINE_CACHE=$(CACHE) cluster/e2e/year/run.sh $(CARGO_TARGET_DIR)/debug year.py $(or $(FROM),$(CACHE)/releases)
@@ -264,21 +264,22 @@ typescript: #- lint, type-check, test and pack the TypeScript package
 check: setup ## run what CI runs: lints, test, e2e, released, docs
 	.ci/check.sh
 
-# FROM=DIRECTORY names prebuilt releases, with the data that they wrote. Without it they are built from their commits.
+# FROM=DIRECTORY has the newest release's programs, and the data of every release. Without it, the programs are built from their commit.
 ifdef FROM
 released: setup build
 	@test -d $(FROM) || { echo "released: $(FROM) is no directory" >&2; exit 1; }
 	PROOFLINE_RELEASED=$(realpath $(FROM)) .ci/test.sh --test released -- --test-threads 4
 else
-released: setup ## try the earlier releases with today's programs
+released: setup ## try the newest release's programs, and older data, with today's programs
 	.ci/releases.sh $(CACHE)/releases
 	cargo build $(PROGRAMS)
 	PROOFLINE_RELEASED=$(CACHE)/releases .ci/test.sh --test released -- \
-		contract::plan_gives contract::relay_api imports:: mixed:: newest_log:: packages:: payloads::batches rules::rule_packs upgrade::rolling_upgrade
+		approvals:: clients:: contract::chart contract::plan_gives contract::relay_api imports:: mixed:: packages:: programs:: \
+		rules::rule_packs_judge_as_before::v0_6 upgrade::
 	@echo "released: SKIPPED the tests of the releases' recorded data, gRPC descriptors and command lines, which only FROM has. \`make test\` opens a small archive of each release"
 endif
 
-releases: setup #+ `make released`, with mixed clusters of every release, and the released Go example
+releases: setup #+ `make released`, with every test on the data of every release, and the released Go example
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh go
 	cargo build $(PROGRAMS) --bin proofline-bench --bin proofline-jepsen
 	PROOFLINE_FULL_TESTS=1 $(MAKE) --no-print-directory released

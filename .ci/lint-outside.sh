@@ -11,8 +11,8 @@ for suite in ../../client/connect/tests/{agents,fleet}; do
   "$(dirname "$ruff")/mypy" --cache-dir /dev/null --strict "$suite"
 done
 
-"$ruff" check --no-cache ../../client/conformance ../e2e/year
-"$ruff" format --no-cache --check ../../client/conformance ../e2e/year
+"$ruff" check --no-cache ../../client/conformance ../e2e/year ../kit/releases
+"$ruff" format --no-cache --check ../../client/conformance ../e2e/year ../kit/releases
 
 # Its types need its libraries, so its own script checks them.
 "$ruff" check --no-cache ../../client/relay/tests/tokens

@@ -13,7 +13,7 @@ copy="$CARGO_TARGET_DIR-checkout"
 exec 9>"$copy.lock"
 flock --nonblock 9 || { echo "mirror: waiting for another run in $copy" >&2 && flock 9; }
 
-# The history is for building the releases. No attribute may change a file's bytes.
+# The history is for building the newest release. No attribute may change a file's bytes.
 git init --quiet "$copy"
 echo '* -text -filter -ident' >"$copy/.git/info/attributes"
 git -C "$copy" fetch --quiet --update-shallow "$PWD" HEAD

@@ -23,7 +23,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The earlier releases are built from their commits.
+          # The newest release is built from its commit.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-node@v5
@@ -37,7 +37,7 @@ jobs:
       - run: make setup-runner
       - uses: actions/cache@v4
         with:
-          # RocksDB, the earlier releases and the tools. The target directory is too large.
+          # RocksDB, the newest release and the tools. The target directory is too large.
           path: |
             ~/.cache/proofline/*
             !~/.cache/proofline/target*

@@ -1,7 +1,7 @@
 """A ledger lives through a year, and is compared each month with a list of the truth.
 
-The nodes and the log server restart at each jump of the clock. The collectors and the
-relays never do.
+The nodes and the log server restart at each jump of the clock. The collectors never
+do, and a relay only for its upgrade.
 """
 
 import json
@@ -39,6 +39,7 @@ client_listen = "127.0.0.1:{port}"
 nodes = [{nodes}]
 client_tls = {{ certificate = "cold.tls.pem", key = "cold.tls-key.pem", roots = "clients-root.pem" }}
 """
+RAISE = "cluster upgrade --to 7 --draft --reason release --yes"
 PRODUCTS = {"go": "proofline-go/", "python": "proofline-python/"}
 
 
@@ -62,7 +63,7 @@ class Year(Site):
         self.renewed_until[name] = self.expiry(name)
 
     def found(self):
-        """Release 0.5.0 founds the ledger."""
+        """Release 0.6.0 founds the ledger."""
         people, nodes = ["alice", "bob", "carol"], ["node-1", "node-2", "node-3"]
         self.releases = dict.fromkeys([*people, *nodes, "old-relay", "backup"], OLD)
         for who in people:
@@ -87,7 +88,9 @@ class Year(Site):
         self.sign(f"payload retention set {RETENTION_DAYS} --reason policy")
         self.join("backup", "person backup --tenant '*'")
         for name in ("go", "python", "rust"):
-            self.join(name, f"collector {name} --tenant acme --vantage gateway-observed")
+            self.join(
+                name, f"collector {name} --tenant acme --vantage gateway-observed"
+            )
 
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
         self.start("go", f"{TOOLS}/collector go/profile.toml", **pipes)
@@ -104,7 +107,7 @@ class Year(Site):
         self.start(name, f"proofline-relay run --config {name}.toml")
 
     def upgrade(self):
-        """The relay and the backup stay on the old release for good."""
+        """The relay and the backup stay on the old release for now."""
         for name in self.nodes:
             self.stop(name)
             del self.releases[name]
@@ -117,12 +120,14 @@ class Year(Site):
         self.idle["dave"] = self.offset_s // DAY_S
         self.work("before-upgrade")
 
-        said = self.sign("cluster upgrade --reason release")
+        said = self.run("alice", f"{RAISE} --sign-to trial.command")
         assert self.named_as_old(said) == {"old-relay", "backup", "carol"}, said
 
-        (self.root / "repositories.toml").write_text("works_on_main = ['~/notes']")
-        said = self.sign("rules activate rules.cedar --tools repositories.toml --reason a")
-        assert self.named_as_old(said) == {"old-relay"}, said
+    def raise_apply_version(self):
+        self.stop("old-relay")
+        self.releases = {}
+        self.start("old-relay", "proofline-relay run --config old-relay.toml")
+        self.sign(RAISE)
 
     def named_as_old(self, said):
         """Alice ran the old release minutes ago, and is named with her new one."""
@@ -252,7 +257,9 @@ class Year(Site):
         refund = "event propose --session refund --agent billing --person u1"
         refund += " --tool refund --arguments '{}'"
         self.run("rust", refund, code=8)
-        [request] = eventually("it is listed", lambda: self.json("alice", "approval list")["approvals"])
+        [request] = eventually(
+            "it is listed", lambda: self.json("alice", "approval list")["approvals"]
+        )
         self.run("alice", f"approval grant {request['intent_index']} --reason checked")
         self.back_up()
         self.run("rust", refund)
@@ -260,7 +267,9 @@ class Year(Site):
         self.stop(*self.nodes, "cold")
         self.list_nodes(["node-5", "node-6", "node-7"])
         source = "--restores backups --payload-keys backup-keys"
-        self.run("alice", f"access admit --nodes nodes.toml --roots roots {source} --yes")
+        self.run(
+            "alice", f"access admit --nodes nodes.toml --roots roots {source} --yes"
+        )
         self.run("bob", "cluster logs sign nodes/node-5/restore-plan/order --yes")
         for name in self.nodes:
             self.install_node(name, f"nodes/{name}")
@@ -332,7 +341,9 @@ class Year(Site):
         def has_all_calls():
             # Across a restore, the table is incomplete by its own account.
             codes = (4,) if "node-5" in self.nodes else (0,)
-            rows = self.json("bob", "log calls --from 500d --limit 1000", codes)["calls"]
+            rows = self.json("bob", "log calls --from 500d --limit 1000", codes)[
+                "calls"
+            ]
             logged = {(row["session"], row["verdict"]) for row in rows}
             assert logged == self.calls, logged ^ self.calls
             return True
@@ -368,9 +379,7 @@ class Year(Site):
                 assert self.idle[who] is None
                 continue
 
-            # Only a release that tells itself is known to fetch its renewal.
-            shown = int(row["not_after_unix_s"])
-            lasts = shown if who in self.releases else self.renewed_until[who]
+            lasts = self.renewed_until[who]
             is_named = any(f"/{who} (" in warning for warning in warnings)
             assert is_named == (lasts - self.now() < 14 * DAY_S), (who, row, warnings)
 
@@ -390,7 +399,7 @@ class Year(Site):
             assert shown in (before.get(who, shown), self.expiry(who)), row
             assert who in self.idle or shown > self.now(), row
             if who in self.releases:
-                assert "release" not in row, row
+                assert row["release"] == "proofline/0.6.0", row
             else:
                 assert row["release"].startswith(PRODUCTS.get(who, "proofline/")), row
 
@@ -406,6 +415,7 @@ class Year(Site):
             9: self.fill_shared_directory,
             10: self.lose_shared_directory,
             11: self.contain_as_carol,
+            12: self.raise_apply_version,
             13: self.restore,
         }
         self.found()

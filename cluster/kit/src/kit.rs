@@ -78,7 +78,7 @@ impl Kit {
     }
 
     fn prepared(tls: Tls, prepare: impl FnOnce(&Plan)) -> Self {
-        Self::with_files(tls, |plan| {
+        Self::with_files(tls, Duration::ZERO, |plan| {
             prepare(plan);
             server::initialise(&node_config(plan), InitMode::Bootstrap).unwrap();
         })
@@ -88,9 +88,15 @@ impl Kit {
     /// data, and it gets new certificates.
     #[must_use]
     pub fn open(archive: &Path) -> Self {
-        Self::with_files(Tls::Mutual, |plan| {
+        Self::open_ahead(archive, Duration::ZERO)
+    }
+
+    /// Like [`Self::open`], with a clock that is ahead from the start.
+    #[must_use]
+    pub fn open_ahead(archive: &Path, ahead: Duration) -> Self {
+        Self::with_files(Tls::Mutual, ahead, |plan| {
             let mut tar = Command::new("tar");
-            tar.args(["--extract", "--no-same-owner", "--file"])
+            tar.args(["--extract", "--no-same-owner", "--touch", "--file"])
                 .arg(archive)
                 .arg("--directory")
                 .arg(&plan.root);
@@ -102,7 +108,7 @@ impl Kit {
         })
     }
 
-    fn with_files(tls: Tls, write: impl FnOnce(&Plan)) -> Self {
+    fn with_files(tls: Tls, ahead: Duration, write: impl FnOnce(&Plan)) -> Self {
         let clock = TestClock::default();
         clock.enter();
         enter_small_limits(&[]);
@@ -110,6 +116,7 @@ impl Kit {
         let directory = tempfile::tempdir().unwrap();
         let plan = Plan::create(directory.path(), 1, tls).unwrap();
         write(&plan);
+        clock.advance(ahead);
 
         let mut kit = Self {
             node: None,

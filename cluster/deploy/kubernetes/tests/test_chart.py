@@ -21,8 +21,8 @@ from people import People
 
 SOURCES = Path(__file__).parents[1]
 PAGE = "docs/operating/install-with-helm.md"
-# The first release with a chart.
-RELEASED = "f4bacbc3"
+# The newest release.
+RELEASED = "1c7f8395"
 NODES = [f"ledger/proofline-{n}" for n in (1, 2, 3)]
 RELAYS = [f"ledger/proofline-relay-{n}" for n in (0, 1)]
 CONSOLE = "ledger/proofline-console-0"

@@ -382,7 +382,7 @@ fn imports_between_top_level_folders_run_one_way() {
 }
 
 #[test]
-fn only_api_pinned_crates_are_published() {
+fn only_library_crates_are_published() {
     let published: BTreeSet<_> = packages()
         .into_iter()
         .filter(|package| package.is_published)

@@ -6,7 +6,7 @@ use proofline_cluster::{Binaries, Cluster};
 use serde_json::{Value, json};
 
 use crate::{
-    Version, lacks, say,
+    Version, lacks, released, say,
     stored::{SIGNERS, StoredCluster},
     succeed, today,
 };
@@ -55,7 +55,8 @@ fn offline_check_finds_bit_flip_in_every_file(version: Version) {
         Version::V0_2 => "636",
         Version::V0_3 => "628",
         Version::V0_4 => "603",
-        _ => "647",
+        Version::V0_5 => "647",
+        _ => "653",
     };
     assert_eq!(
         lacks(
@@ -182,6 +183,7 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
     );
 
     let damaged: &[&str] = match version {
+        Version::V0_6 => &["segments/0/000000000000-2c91c5d01d481d6c", "genesis.bin"],
         Version::V0_5 => &["segments/0/000000000000-330d6a7fed8c2ae8", "genesis.bin"],
         Version::V0_4 => &["segments/0/000000000000-afc922f89cf28f18", "genesis.bin"],
         _ => &[
@@ -194,8 +196,8 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
         .iter()
         .for_each(|file| flip_a_bit(&stored.release.path("backup").join(file)));
     assert_eq!(stored.answer(back_up)["repaired"], json!(damaged));
-    // The programs of both releases may take turns.
-    let by_old = succeed(&mut stored.command(&version.program("proofline"), back_up))
+    // The released program and today's may take turns.
+    let by_old = succeed(&mut stored.command(&released("proofline"), back_up))
         .json()
         .remove(0);
     stored.answer("backup backup --check");
@@ -232,7 +234,6 @@ async fn released_keys_survive_a_restore_without_payloads(version: Version) {
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     stored.keep_content();
     let back_up = "backup backup --payloads --keys backup-keys";
-    succeed(&mut stored.command(&version.program("proofline"), back_up));
 
     // A backup in tiles restores only whole.
     let source = if version == Version::V0_3 {

@@ -1,22 +1,14 @@
-//! Messages, calls and command lines: nothing that was there is gone, or means something else.
+//! Messages, calls and command lines: nothing that the newest release has is gone, or means something else.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
-    path::Path,
-    process::Command,
-};
+use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
 use ed25519_dalek::SigningKey;
 use proofline_kit::in_checkout;
 use prost::Message as _;
-use prost_types::{
-    DescriptorProto, EnumDescriptorProto, EnumValueDescriptorProto, FieldDescriptorProto,
-    FileDescriptorSet,
-};
+use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use serde_json::Value;
 
-use crate::{Version, say, today};
+use crate::{NEWEST, Version, released, say, today};
 
 /// Every field, value and method by name, with what must stay as it is.
 fn parts(set: &FileDescriptorSet) -> BTreeMap<String, String> {
@@ -80,18 +72,11 @@ fn add_enum(parts: &mut BTreeMap<String, String>, scope: &str, values: &EnumDesc
     }
 }
 
-fn released_descriptors(version: Version) -> FileDescriptorSet {
-    FileDescriptorSet::decode(fs::read(version.file("api.binpb")).unwrap().as_slice()).unwrap()
-}
-
-fn todays_descriptors() -> FileDescriptorSet {
-    FileDescriptorSet::decode(proofline_proto::DESCRIPTORS).unwrap()
-}
-
-for_each_release!(api_has_no_breaking_changes);
-fn api_has_no_breaking_changes(version: Version) {
-    let old = parts(&released_descriptors(version));
-    let new = parts(&todays_descriptors());
+#[test]
+fn api_has_no_breaking_changes() {
+    let released = fs::read(NEWEST.file("api.binpb")).unwrap();
+    let [old, new] = [released.as_slice(), proofline_proto::DESCRIPTORS]
+        .map(|bytes| parts(&FileDescriptorSet::decode(bytes).unwrap()));
     assert!(
         old.len() > 800,
         "the old descriptors are read: {}",
@@ -103,93 +88,6 @@ fn api_has_no_breaking_changes(version: Version) {
         .filter(|(name, what)| !name.starts_with("proofline.peer.") && new.get(*name) != Some(what))
         .collect();
     assert!(changed.is_empty(), "gone or changed: {changed:#?}");
-}
-
-/// The entry, and the messages that it holds as bytes or as a digest.
-const ENTRY_ROOTS: [&str; 7] = [
-    "Entry",
-    "EntryCore",
-    "Event",
-    "Command",
-    "Facts",
-    "LineageQuestion",
-    "ChangeMembershipRequest",
-];
-
-/// Returns the [`parts`] of every message and enum that an entry can hold.
-fn entry_parts(set: &FileDescriptorSet) -> BTreeSet<(String, String)> {
-    let all = parts(set);
-    let mut pending = Vec::from(ENTRY_ROOTS.map(|name| format!("proofline.v1.{name}")));
-    let mut reached = BTreeSet::new();
-
-    while let Some(owner) = pending.pop() {
-        let members = all
-            .iter()
-            .filter(|(name, _)| name.rsplit_once('.').unwrap().0 == owner);
-        for (name, what) in members {
-            if reached.insert((name.clone(), what.clone())) {
-                // Only the name of a field's type begins with a dot.
-                let types = what.split(' ').filter_map(|word| word.strip_prefix('.'));
-                pending.extend(types.map(str::to_owned));
-            }
-        }
-    }
-
-    for root in ENTRY_ROOTS {
-        let prefix = format!("proofline.v1.{root}.");
-        assert!(
-            reached.iter().any(|(name, _)| name.starts_with(&prefix)),
-            "no message is called {root}"
-        );
-    }
-    reached
-}
-
-/// Returns the fields and enum values in which entries differ from those of release 0.5.0.
-fn changes_to_entries(set: &FileDescriptorSet) -> Vec<String> {
-    let released = entry_parts(&released_descriptors(Version::V0_5));
-    released
-        .symmetric_difference(&entry_parts(set))
-        .map(|(name, _)| name.clone())
-        .collect()
-}
-
-/// Its readers refuse an entry with a field that they do not know, and must read apply version 6.
-#[test]
-fn entries_hold_only_what_release_0_5_knows() {
-    assert_eq!(changes_to_entries(&todays_descriptors()), [""; 0]);
-}
-
-#[test]
-fn additions_count_only_if_an_entry_can_hold_them() {
-    let mut set = released_descriptors(Version::V0_5);
-    for file in &mut set.file {
-        for message in &mut file.message_type {
-            if ["Resource", "AppendResponse"].contains(&message.name()) {
-                let name = Some("added".to_owned());
-                message.field.push(FieldDescriptorProto {
-                    name,
-                    ..Default::default()
-                });
-            }
-        }
-        for values in file
-            .enum_type
-            .iter_mut()
-            .filter(|it| it.name() == "Severity")
-        {
-            let name = Some("ADDED".to_owned());
-            values.value.push(EnumValueDescriptorProto {
-                name,
-                ..Default::default()
-            });
-        }
-    }
-
-    assert_eq!(
-        changes_to_entries(&set),
-        ["proofline.v1.Resource.added", "proofline.v1.Severity.ADDED"]
-    );
 }
 
 /// The words of a usage line that must be given: those outside of brackets, each with its
@@ -229,19 +127,11 @@ fn exhaustive_flags_of_benchmark_and_harness_work() {
 /// Programs that CI does not build.
 const UNSHIPPED: [&str; 2] = ["proofline-bench", "proofline-jepsen"];
 
-/// Released options that are hidden aliases now, with their current names.
-const RENAMED: [(&str, &str); 3] = [
-    ("--principal", "--person"),
-    ("--purpose", "--reason"),
-    ("--subject", "--person"),
-];
-
 fn assert_command_lines_work(is_chosen: fn(&str) -> bool) {
-    let files =
-        Version::ALL.map(|version| fs::read_to_string(version.file("command-lines.txt")).unwrap());
-    assert!(files.iter().all(|lines| lines.lines().count() > 100));
+    let lines = fs::read_to_string(NEWEST.file("command-lines.txt")).unwrap();
+    assert!(lines.lines().count() > 100);
     let mut helps = BTreeMap::new();
-    for line in files.iter().flat_map(|lines| lines.lines()) {
+    for line in lines.lines() {
         let [words, flags, usage] = line.split(" :: ").collect::<Vec<_>>()[..] else {
             panic!("{line}")
         };
@@ -261,24 +151,8 @@ fn assert_command_lines_work(is_chosen: fn(&str) -> bool) {
             .split(|it: char| !it.is_ascii_alphanumeric() && it != '-')
             .collect();
 
-        let mut usage = usage.to_owned();
-        for flag in flags.split_whitespace().filter(|it| !known.contains(it)) {
-            let Some((_, current)) = RENAMED.iter().find(|(old, _)| *old == flag) else {
-                panic!("{words} no longer takes {flag}")
-            };
-
-            // The error for a missing value names the option that an alias stands for.
-            let refused = say(Command::new(today(program))
-                .args(commands.split_whitespace())
-                .arg(flag));
-            assert!(
-                refused
-                    .err
-                    .contains(&format!("a value is required for '{current} ")),
-                "{words} no longer takes {flag}: {}",
-                refused.err
-            );
-            usage = usage.replace(flag, current);
+        for flag in flags.split_whitespace() {
+            assert!(known.contains(&flag), "{words} no longer takes {flag}");
         }
 
         let now = help
@@ -287,7 +161,7 @@ fn assert_command_lines_work(is_chosen: fn(&str) -> bool) {
             .find_map(|line| line.strip_prefix("Usage: "))
             .unwrap_or_else(|| panic!("{words}: no usage"));
         let was_given = |accepted: &Vec<String>| {
-            required(&usage)
+            required(usage)
                 .iter()
                 .any(|given| given.iter().all(|it| accepted.contains(it)))
         };
@@ -331,18 +205,11 @@ fn plan_gives_same_genesis_and_policy() {
         assert_eq!(said.code, Some(0), "{}", said.err);
         ["genesis", "policy"].map(|name| fs::read(directory.path().join(name)).unwrap())
     };
-    let old = made_by(&Version::V0_1.program("proofline"), &plan);
-    assert_ne!(
-        made_by(&today("proofline"), &plan),
-        old,
-        "without the key, the ledger begins under a later version"
-    );
-
     for version in Version::ALL {
         let named = format!("apply_version = {}\n{plan}", version.apply_version());
         assert_eq!(
             made_by(&today("proofline"), &named),
-            made_by(&version.program("proofline"), &plan),
+            made_by(&released("proofline"), &named),
             "{version:?}"
         );
     }
@@ -384,11 +251,11 @@ fn breaking_changes(path: &str, old: &Value, new: &Value) -> Vec<String> {
     }
 }
 
-for_each_release!(relay_api_is_backward_compatible, since 0.2);
-fn relay_api_is_backward_compatible(version: Version) {
+#[test]
+fn relay_api_is_backward_compatible() {
     let read =
         |path: &Path| serde_saphyr::from_str::<Value>(&fs::read_to_string(path).unwrap()).unwrap();
-    let old = read(&version.file("openapi.yaml"));
+    let old = read(&NEWEST.file("openapi.yaml"));
     // The relay's own tests compare this file with its code.
     let mut new = read(&in_checkout("client/relay/openapi.yaml"));
     assert_eq!(breaking_changes("", &old, &new), [""; 0]);
@@ -405,9 +272,9 @@ fn relay_api_is_backward_compatible(version: Version) {
     assert_eq!(breaking_changes("", &old, &new).len(), 3);
 }
 
-for_each_release!(chart_accepts_released_values, since 0.5);
-fn chart_accepts_released_values(version: Version) {
-    let release = version.unpack(&["packages"]);
+#[test]
+fn chart_accepts_released_values() {
+    let release = NEWEST.unpack(&["packages"]);
     let schema = "cluster/deploy/kubernetes/chart/values.schema.json";
     let [old, new] = [release.path(schema), in_checkout(schema)]
         .map(|file| serde_json::from_slice::<Value>(&fs::read(file).unwrap()).unwrap());

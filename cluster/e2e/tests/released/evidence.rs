@@ -1,5 +1,5 @@
-//! Files that an earlier release exported: today's programs say at least what it said, and end as
-//! it did.
+//! Files that any release exported: today's programs say at least what the released ones say, and end
+//! as they do.
 
 use std::{path::Path, process::Command};
 
@@ -7,7 +7,10 @@ use proofline_cluster::{Plan, Tls};
 use proofline_verifier::Policy;
 
 use crate::mixed::{Mixed, release_with_a_key};
-use crate::{Said, Version, assert_says_as_much, assert_says_as_much_except, say, succeed, today};
+use crate::{
+    NEWEST, Said, Version, assert_says_as_much, assert_says_as_much_except, released, say, succeed,
+    today,
+};
 
 /// Each file with a policy for it, and whether that verifies it.
 fn files(version: Version) -> &'static [(&'static str, &'static str, bool)] {
@@ -32,7 +35,7 @@ fn files(version: Version) -> &'static [(&'static str, &'static str, bool)] {
             ("two-logs.evidence.zip", "policy.txt", true),
             ("year.audit.zip", "policy.txt", true),
         ],
-        Version::V0_5 => &[
+        Version::V0_5 | Version::V0_6 => &[
             ("run-42.evidence.zip", "policy.txt", true),
             ("run-42.evidence.zip", "policy-log-0.txt", true),
             ("two-logs.evidence.zip", "policy.txt", true),
@@ -59,51 +62,17 @@ fn verify(version: Version, program: &Path, file: &str, policy: &str) -> Said {
     say(&mut command)
 }
 
-/// Removes the warnings that a released file must get in addition to its own.
-fn without_warnings_of_release(version: Version, file: &str, mut said: Said) -> Said {
-    let mut output = said.json().remove(0);
-    let is_old_pack = version == Version::V0_3 && file.ends_with(".audit.zip");
-
-    for (release, is_due) in [
-        (
-            "release 0.4.0",
-            version <= Version::V0_4 && file.ends_with(".zip"),
-        ),
-        ("release 0.3.0", is_old_pack),
-        ("release 0.5.0", file.ends_with(".audit.zip")),
-    ] {
-        if is_due {
-            let warnings = output["files"][0]["warnings"].as_array_mut().unwrap();
-            let position = warnings
-                .iter()
-                .position(|it| it.as_str().unwrap().contains(release));
-            warnings.remove(
-                position.unwrap_or_else(|| panic!("{file} has no warning about {release}")),
-            );
-        }
-    }
-    said.out = output.to_string();
-    said
-}
-
 for_each_release!(released_evidence_gets_the_same_verdict);
 fn released_evidence_gets_the_same_verdict(version: Version) {
     for (file, policy, is_verified) in files(version) {
-        let mut old = verify(version, &version.program("proofline-verify"), file, policy);
+        let old = verify(version, &released("proofline-verify"), file, policy);
         assert_eq!(
             old.code == Some(0),
             *is_verified,
             "{file}, {policy}: {old:?}"
         );
 
-        // The releases called the ledger's own nodes witnesses.
-        old.out = old.out.replace(
-            "witnesses of the policy cosigned",
-            "cosigners of the policy signed",
-        );
-
         let new = verify(version, &today("proofline-verify"), file, policy);
-        let new = without_warnings_of_release(version, file, new);
 
         // Scripts go by the name of what is not proven. Its sentence is for people.
         assert_says_as_much_except(&old, &new, &["sentence"], file);
@@ -113,11 +82,7 @@ fn released_evidence_gets_the_same_verdict(version: Version) {
 for_each_release!(timestamps_verify_as_before, since 0.4);
 fn timestamps_verify_as_before(version: Version) {
     for (file, policy, _) in files(version) {
-        let [old, new] = [
-            version.program("proofline-verify"),
-            today("proofline-verify"),
-        ]
-        .map(|program| {
+        let [old, new] = [released("proofline-verify"), today("proofline-verify")].map(|program| {
             succeed(
                 Command::new(program)
                     .args([file, "--policy", policy, "--output", "json"])
@@ -125,7 +90,6 @@ fn timestamps_verify_as_before(version: Version) {
                     .current_dir(version.folder()),
             )
         });
-        let new = without_warnings_of_release(version, file, new);
         assert_says_as_much_except(&old, &new, &["sentence"], file);
     }
 }
@@ -150,7 +114,7 @@ fn archive_is_checked_and_replayed_as_before(version: Version) {
         _ => ("backup", &["backup/archive", "backup"]),
     };
     let release = version.unpack(&[packed]);
-    let (old, new) = (release.program("proofline"), today("proofline"));
+    let (old, new) = (released("proofline"), today("proofline"));
     let run = |program: &Path, command: &str, archive: &str| {
         succeed(
             Command::new(program)
@@ -161,29 +125,19 @@ fn archive_is_checked_and_replayed_as_before(version: Version) {
         )
     };
 
-    // Release 0.4.0 cannot read its own backup as an archive.
-    let for_old = if version == Version::V0_4 {
-        run(&old, "backup backup --to-archive", "converted");
-        "converted"
-    } else {
-        paths[0]
-    };
-
     for command in ["archive-check", "replay --archive"] {
-        let before = run(&old, command, for_old);
+        let before = run(&old, command, paths[0]);
         for path in paths {
             assert_says_as_much(&before, &run(&new, command, path), path);
         }
     }
 }
 
-/// Releases before 0.5.0 leave them undecided, although they know their entries and most of their
-/// members.
 #[tokio::test(flavor = "multi_thread")]
-async fn released_verifiers_call_no_new_file_forged() {
-    let release = release_with_a_key(Version::V0_4);
+async fn released_verifier_accepts_new_files_of_its_apply_version() {
+    let release = release_with_a_key();
     let plan = Plan::create(&release.path("cluster"), 1, Tls::Off).unwrap();
-    plan.begin_under(4).unwrap();
+    plan.begin_under(NEWEST.apply_version()).unwrap();
     let mixed = Mixed::found(plan, release, None).await;
     let new = today("proofline");
     mixed.append_in(0, &new, "s");
@@ -195,15 +149,6 @@ async fn released_verifiers_call_no_new_file_forged() {
     ] {
         mixed.done(&new, &format!("{export} --out file --force"));
         let line = format!("file --policy {}", mixed.cluster.plan.policy().display());
-        mixed.done(&today("proofline-verify"), &line);
-
-        for version in Version::ALL {
-            let said = mixed.run(&version.program("proofline-verify"), &line);
-            let expected = match version {
-                Version::V0_5 if !export.starts_with("audit") => 0,
-                _ => 4,
-            };
-            assert_eq!(said.code, Some(expected), "{version:?}, {export}: {said:?}");
-        }
+        mixed.done(&released("proofline-verify"), &line);
     }
 }

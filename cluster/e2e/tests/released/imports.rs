@@ -1,57 +1,27 @@
 //! Traces that release 0.1.0 imported are recognised, although they are read in another way today.
+//!
+//! Its archive has the files in `traces/`, each of which it imported with the options below.
 
-use std::{collections::BTreeSet, fs};
+use proofline_kit::{Kit, files, prelude::*};
 
-use proofline_cluster::{Plan, Tls};
+use crate::Version;
 
-use proofline_kit::in_checkout;
+#[test]
+fn reimporting_a_trace_appends_nothing() {
+    let kit = Kit::open(&Version::V0_1.recording("imports"));
+    let traces = files(&kit.plan().root.join("traces"));
+    assert!(traces.len() > 15, "only {} files", traces.len());
 
-use crate::{
-    Version,
-    mixed::{Mixed, release_with_a_key},
-    today,
-};
+    let options = "--issuer https://idp.example --new-journal --collector gateway --key";
+    let key = kit.path("gateway.key.pem");
+    for file in &traces {
+        let mut line = vec!["event", "import", "otlp", file.to_str().unwrap()];
+        line.extend(options.split(' ').chain([key.as_str()]));
+        line.extend(["--tenant", "acme", "--output", "json"]);
 
-#[tokio::test(flavor = "multi_thread")]
-async fn reimporting_a_trace_appends_nothing() {
-    let release = release_with_a_key(Version::V0_1);
-    let plan = Plan::create(&release.path("cluster"), 3, Tls::Off).unwrap();
-    let old = release.program("proofline");
-    let fixtures = in_checkout("client/ingest/traces/src/fixtures");
-    let mut mixed = Mixed::found(plan, release, None).await;
-    let files = [fixtures.clone(), fixtures.join("kinds")]
-        .into_iter()
-        .flat_map(|it| fs::read_dir(it).unwrap());
-    let files: BTreeSet<_> = files
-        .map(|it| it.unwrap().path())
-        .filter(|it| it.extension().is_some_and(|it| it == "jsonl"))
-        .collect();
-    let mut imported = 0;
-    for file in &files {
-        let import = format!(
-            "import otlp {} --issuer https://idp.example --new-journal",
-            file.display()
-        );
-        let before = mixed.run(&old, &import);
-        // What it could not read is not in its journal.
-        let Some(appended) = before
-            .json()
-            .first()
-            .map(|it| it["summary"]["appended"].clone())
-            .filter(|it| *it != "0")
-        else {
-            continue;
-        };
-        let again = mixed.run(&today("proofline"), &import);
-        assert_eq!(
-            again.json()[0]["summary"]["appended"],
-            "0",
-            "{}: {appended} first, then {}",
-            file.display(),
-            again.out
-        );
-        imported += 1;
+        // Some files have spans that cannot be read, so the exit code varies.
+        let said = kit.proofline(&line);
+        let report: serde_json::Value = serde_json::from_str(&said.stdout).unwrap();
+        assert_eq!(report["summary"]["appended"], "0", "{file:?}: {said:?}");
     }
-    assert!(imported > 15, "only {imported} of {} files", files.len());
-    mixed.cluster.stop_all().await.unwrap();
 }

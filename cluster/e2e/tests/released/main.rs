@@ -1,9 +1,10 @@
-//! The two promises of every release: what an earlier one wrote opens, whole, and its programs work
+//! The two promises: what any release wrote opens, whole, and the programs of the newest one work
 //! with today's.
 //!
-//! `PROOFLINE_RELEASED` names a directory with the releases' programs, and perhaps their data and
-//! evidence (`make released`). Those of 0.1.0 are at its top, and those of each later release in a
-//! folder named after its commit.
+//! `PROOFLINE_RELEASED` names a directory with those programs, and perhaps with the data and evidence
+//! of every release (`make released`). Those of 0.1.0 are at its top, and those of each later release
+//! in a folder named after its commit. No test starts a program of an earlier release: the newest
+//! says what their data means, and it was tested against them.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -22,7 +23,8 @@ macro_rules! for_each_release {
     (@since 0.2 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.3 [$($rows)* (v0_2 exhaustive_v0_2 V0_2)] $($rest)*); };
     (@since 0.3 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.4 [$($rows)* (v0_3 exhaustive_v0_3 V0_3)] $($rest)*); };
     (@since 0.4 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.5 [$($rows)* (v0_4 exhaustive_v0_4 V0_4)] $($rest)*); };
-    (@since 0.5 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@name [$($rows)* (v0_5 v0_5 V0_5)] $($rest)*); };
+    (@since 0.5 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.6 [$($rows)* (v0_5 exhaustive_v0_5 V0_5)] $($rest)*); };
+    (@since 0.6 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@name [$($rows)* (v0_6 v0_6 V0_6)] $($rest)*); };
     (@name [$(($name:ident $_repeat:ident $version:ident))*] [] $($test:ident)+) => {
         for_each_release!(@tests [$($name $version),*] $($test)+);
     };
@@ -53,20 +55,19 @@ macro_rules! for_each_release {
     ($($test:ident)+ $(, $mode:ident)?) => { for_each_release!(@since 0.1 [] [$($mode)?] $($test)+); };
 }
 
+mod approvals;
 mod backup;
+mod clients;
 mod console;
 mod contract;
 mod evidence;
 mod imports;
 mod mixed;
-mod newest_log;
 mod packages;
-mod payloads;
+mod programs;
 mod relay;
 mod rules;
 mod stored;
-mod time_repair;
-mod unrecorded;
 mod upgrade;
 
 use std::{
@@ -74,10 +75,11 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::Command,
-    sync::{LazyLock, OnceLock},
+    sync::LazyLock,
 };
 
 use proofline_cluster::{Binaries, Plan, Port};
+use proofline_kit::in_checkout;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -106,10 +108,21 @@ pub(crate) enum Version {
     V0_3,
     V0_4,
     V0_5,
+    V0_6,
 }
 
+/// The release whose programs must work with today's.
+pub(crate) const NEWEST: Version = Version::V0_6;
+
 impl Version {
-    pub(crate) const ALL: [Self; 5] = [Self::V0_1, Self::V0_2, Self::V0_3, Self::V0_4, Self::V0_5];
+    pub(crate) const ALL: [Self; 6] = [
+        Self::V0_1,
+        Self::V0_2,
+        Self::V0_3,
+        Self::V0_4,
+        Self::V0_5,
+        Self::V0_6,
+    ];
 
     fn folder(self) -> PathBuf {
         let directory = std::env::var_os("PROOFLINE_RELEASED")
@@ -120,6 +133,7 @@ impl Version {
             Self::V0_3 => "4699202e",
             Self::V0_4 => "d6e51258",
             Self::V0_5 => "f4bacbc3",
+            Self::V0_6 => "1c7f8395",
         };
         Path::new(&directory).join(folder)
     }
@@ -139,7 +153,14 @@ impl Version {
             Self::V0_3 => 3,
             Self::V0_4 => 4,
             Self::V0_5 => 5,
+            Self::V0_6 => 6,
         }
+    }
+
+    /// One of its small archives in the checkout, for [`proofline_kit::Kit::open`].
+    pub(crate) fn recording(self, name: &str) -> PathBuf {
+        let minor = self as usize + 1;
+        in_checkout(&format!("cluster/kit/releases/0.{minor}.0-{name}.tar.gz"))
     }
 
     /// The tool map of its `traces.jsonl.gz`.
@@ -149,23 +170,6 @@ impl Version {
         } else {
             "airline-tools.toml"
         })
-    }
-
-    /// The directory of its programs, which are unpacked once for all tests.
-    pub(crate) fn programs(self) -> &'static Path {
-        static UNPACKED: [OnceLock<PathBuf>; Version::ALL.len()] =
-            [const { OnceLock::new() }; Version::ALL.len()];
-        UNPACKED[self as usize].get_or_init(|| {
-            let directory =
-                Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("released-{self:?}"));
-            fs::create_dir_all(&directory).unwrap();
-            self.extract("programs", &directory);
-            directory.join("programs")
-        })
-    }
-
-    pub(crate) fn program(self, name: &str) -> PathBuf {
-        self.programs().join(name)
     }
 
     pub(crate) fn unpack(self, archives: &[&str]) -> Release {
@@ -209,11 +213,6 @@ impl Release {
         self.root.path().join(name)
     }
 
-    /// A program of that release.
-    pub(crate) fn program(&self, name: &str) -> PathBuf {
-        self.version.program(name)
-    }
-
     /// The key of one of its collectors, as a file that only its owner reads.
     pub(crate) fn key(&self, name: &str) -> PathBuf {
         let key = self.path(name);
@@ -221,6 +220,22 @@ impl Release {
         fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).unwrap();
         key
     }
+}
+
+/// The programs of the [newest](NEWEST) release, which are unpacked once for all tests.
+pub(crate) fn released_programs() -> Binaries {
+    static UNPACKED: LazyLock<PathBuf> = LazyLock::new(|| {
+        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("released-{NEWEST:?}"));
+        fs::create_dir_all(&directory).unwrap();
+        NEWEST.extract("programs", &directory);
+        directory.join("programs")
+    });
+    Binaries::in_directory(&UNPACKED)
+}
+
+/// One of them.
+pub(crate) fn released(name: &str) -> PathBuf {
+    released_programs().path(name)
 }
 
 /// A program of today.

@@ -1,4 +1,4 @@
-//! Programs of an earlier release among today's: one old node in a cluster, an old witness, an old
+//! Programs of the newest release among today's: one old node in a cluster, an old witness, an old
 //! command line.
 
 use std::{
@@ -9,11 +9,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proofline_cluster::{Binaries, Cluster, Plan, Tls, http, spiffe};
+use proofline_cluster::{Binaries, Cluster, Plan, Tls, http};
 use proofline_ledger::limits::APPLY_VERSION;
 use serde_json::Value;
 
-use crate::{Release, Said, Version, say, today};
+use crate::{NEWEST, Release, Said, released, say, today};
 
 /// Where the node of the earlier release stands.
 const OLD: usize = 2;
@@ -137,7 +137,7 @@ impl Mixed {
     }
 
     /// Starts today's nodes with the longest heartbeat interval, so that the old node campaigns
-    /// first. Their files are then restored, because old programs do not know the key.
+    /// first. Their files are then restored.
     async fn start_patient(&mut self, places: &[usize]) {
         let plan = self.cluster.plan.clone();
         let mut configs = Vec::new();
@@ -248,7 +248,7 @@ impl Mixed {
         let register =
             "collector register gateway --key new.key.pem --vantage self-reported --signer ALICE";
         mixed.done(
-            &mixed.release.program("proofline"),
+            &released("proofline"),
             &format!("{register} --spiffe-id spiffe://proofline.local/admin"),
         );
         mixed
@@ -256,22 +256,22 @@ impl Mixed {
 }
 
 /// Has the old command line make a key for the collector.
-pub(crate) fn release_with_a_key(version: Version) -> Release {
-    let release = version.unpack(&[]);
-    let made = say(Command::new(release.program("proofline"))
+pub(crate) fn release_with_a_key() -> Release {
+    let release = NEWEST.unpack(&[]);
+    let made = say(Command::new(released("proofline"))
         .args(["keys", "generate"])
         .arg(release.path("new.key.pem")));
     assert_eq!(made.code, Some(0), "{}", made.err);
     release
 }
 
-for_each_release!(async mixed_cluster_runs_upgrades_and_downgrades, exhaustive);
-async fn mixed_cluster_runs_upgrades_and_downgrades(version: Version) {
-    let release = release_with_a_key(version);
-    let (old, new) = (release.program("proofline"), today("proofline"));
+#[tokio::test(flavor = "multi_thread")]
+async fn mixed_cluster_runs_upgrades_and_downgrades() {
+    let release = release_with_a_key();
+    let (old, new) = (released("proofline"), today("proofline"));
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
-    plan.begin_under(version.apply_version()).unwrap();
-    let node = release.program("proofline-node");
+    plan.begin_under(NEWEST.apply_version()).unwrap();
+    let node = released("proofline-node");
     let mut mixed = Mixed::found(plan, release, Some(&node)).await;
     mixed.append(&old, "s");
     mixed.append(&new, "s");
@@ -325,12 +325,12 @@ async fn mixed_cluster_runs_upgrades_and_downgrades(version: Version) {
     mixed.cluster.stop_all().await.unwrap();
 }
 
-for_each_release!(async old_witness_cosigns_for_new_nodes, exhaustive);
-async fn old_witness_cosigns_for_new_nodes(version: Version) {
-    let release = release_with_a_key(version);
+#[tokio::test(flavor = "multi_thread")]
+async fn old_witness_cosigns_for_new_nodes() {
+    let release = release_with_a_key();
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Off).unwrap();
-    plan.begin_under(version.apply_version()).unwrap();
-    let witness = Witness::start(&release.program("proofline-witness"), &plan, &release);
+    plan.begin_under(NEWEST.apply_version()).unwrap();
+    let witness = Witness::start(&released("proofline-witness"), &plan, &release);
     for node in &plan.nodes {
         let path = plan.config(node);
         let told = format!(
@@ -351,47 +351,4 @@ async fn old_witness_cosigns_for_new_nodes(version: Version) {
         "{checkpoint}"
     );
     mixed.cluster.stop_all().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn exhaustive_old_server_only_node_blocks_no_election() {
-    let release = release_with_a_key(Version::V0_1);
-    let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
-    plan.begin_under(1).unwrap();
-    let name = &plan.nodes[OLD].name;
-    let issued = plan
-        .peer_authority()
-        .unwrap()
-        .issue_without_client_use(&spiffe(&format!("node/{name}")))
-        .unwrap();
-    issued
-        .write(&plan.root.join("tls"), &format!("{name}-peer"))
-        .unwrap();
-    let node = release.program("proofline-node");
-    let mut mixed = Mixed::found(plan, release, Some(&node)).await;
-    let new = today("proofline");
-    for _ in 0..5 {
-        let leader = mixed.leader();
-        assert_ne!(leader, OLD);
-        mixed.cluster.stop(leader).await.unwrap();
-        mixed.cluster.start(leader).unwrap();
-        mixed.append(&new, "s");
-        mixed.cluster.ready(leader).await.unwrap();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn old_journal_continues_old_program_is_refused() {
-    let release = release_with_a_key(Version::V0_1);
-    let plan = Plan::create(&release.path("cluster"), 1, Tls::Off).unwrap();
-    let (old, new) = (release.program("proofline"), today("proofline"));
-    let mixed = Mixed::found(plan, release, None).await;
-    mixed.append(&old, "s");
-    mixed.done(&new, "log end --reason year --signer ALICE --signer BOB");
-    let refused = mixed.run(&old, "append event-0.jsonl");
-    assert!(
-        refused.code == Some(1) && refused.err.contains("/log-1-"),
-        "{refused:?}"
-    );
-    assert_eq!(mixed.append(&new, "s")["ALLOW"], "1");
 }

@@ -1,4 +1,4 @@
-//! The packages of a release: they work with today's programs, and their tests pass with today's
+//! The packages of the newest release: they work with today's programs, and their tests pass with today's
 //! packages.
 
 use std::{
@@ -13,7 +13,7 @@ use proofline_cluster::PlannedRelay;
 
 use proofline_kit::in_checkout;
 
-use crate::{Release, Version, succeed, today};
+use crate::{NEWEST, Release, succeed, today};
 
 const PYTHON_AGENT: &str = r#"
 from proofline import Denied, ask, record
@@ -44,7 +44,7 @@ static NODE_MODULES: LazyLock<PathBuf> = LazyLock::new(|| {
 });
 
 /// The environment that today's package is tested in, with the collector's dependencies.
-static PYTHON_TOOLS: LazyLock<PathBuf> = LazyLock::new(|| {
+pub(crate) static PYTHON_TOOLS: LazyLock<PathBuf> = LazyLock::new(|| {
     let mut install = Command::new(in_checkout(".ci/python-tools.sh"));
     succeed(&mut install).out.trim().into()
 });
@@ -70,8 +70,8 @@ fn tsc(package: &Path, arguments: &[&str]) {
 pub(crate) struct Released(Release);
 
 impl Released {
-    pub(crate) fn build(version: Version) -> Self {
-        let release = version.unpack(&["packages"]);
+    pub(crate) fn build() -> Self {
+        let release = NEWEST.unpack(&["packages"]);
         tsc(
             &release.path("client/typescript"),
             &[
@@ -119,91 +119,18 @@ fn link_vectors_and_contract(release: &Release) {
     }
 }
 
-for_each_release!(exhaustive_released_go_example_works_with_new_nodes, since 0.4);
-fn exhaustive_released_go_example_works_with_new_nodes(version: Version) {
-    let release = version.unpack(&["packages"]);
+#[test]
+fn exhaustive_released_go_example_works_with_new_nodes() {
+    let release = NEWEST.unpack(&["packages"]);
     link_vectors_and_contract(&release);
     succeed(
         Command::new(release.path("client/go/test.sh")).arg(today("proofline").parent().unwrap()),
     );
 }
 
-/// Kills the released collector with a signed batch in its journal, and lets today's deliver it.
-const JOURNAL_UPGRADE: &str = r#"
-import os, pathlib, sys
-root, checkout = map(pathlib.Path, sys.argv[1:3])
-sys.path.append(str(checkout / "conformance"))
-from driver import Driver
-from local_cluster import Cluster
-cluster = Cluster(root)
-def start(command):
-    os.environ["PROOFLINE_DRIVER"] = command
-    return Driver(profile=str(cluster.profile), journals=str(root / "journals"), lane=0, session="s")
-try:
-    cluster.start(1, "--apply-version", sys.argv[3])
-    old = start(f"'{sys.executable}' conformance_driver.py")
-    old.call("append", content="a")
-    old.call("propose", tool="refund", content="{}")
-    assert old.run([{"op": "report", "content": "b"}], until="after-store_signed")
-    old.kill()
-    assert len(cluster.entries("--session", "s")) == 2
-    os.environ["PYTHONPATH"] = str(checkout / "python/src")
-    new = start(f"'{sys.executable}' '{checkout}/python/tests/cluster/conformance_driver.py'")
-    new.call("close")
-    new.kill()
-    print(cluster.entries("--session", "s"))
-finally:
-    cluster.stop()
-"#;
-/// The same for release 0.4.0, which has no conformance driver.
-const JOURNAL_UPGRADE_V0_4: &str = r#"
-import os, pathlib, sys
-from local_cluster import Cluster
-from test_kills import Run
-cluster = Cluster(pathlib.Path(sys.argv[1]))
-try:
-    cluster.start(1, "--apply-version", sys.argv[3])
-    old = Run(cluster, 0, "work", "after-store_signed-3")
-    assert old.reaches_its_step()
-    old.kill()
-    assert len(cluster.entries("--session", "lane-0")) == 2
-    os.environ["PYTHONPATH"] = f"{sys.argv[2]}/python/src"
-    assert not Run(cluster, 0, "recover", "never").reaches_its_step()
-    print(cluster.entries("--session", "lane-0"))
-finally:
-    cluster.stop()
-"#;
-
-for_each_release!(python_collector_continues_a_released_journal, since 0.4, exhaustive);
-fn python_collector_continues_a_released_journal(version: Version) {
-    let release = version.unpack(&["packages"]);
-    let script = if version == Version::V0_4 {
-        JOURNAL_UPGRADE_V0_4
-    } else {
-        JOURNAL_UPGRADE
-    };
-    let root = tempfile::tempdir().unwrap();
-    let entries = succeed(
-        released_python(&release)
-            .args(["-c", script])
-            .args([root.path(), &in_checkout("client")])
-            .arg(version.apply_version().to_string())
-            .env("PROOFLINE_PROGRAMS", today("proofline").parent().unwrap())
-            .current_dir(release.path("client/python/tests/cluster")),
-    );
-
-    for kind in [
-        "'intent_declared':",
-        "'action_intent':",
-        "'action_outcome':",
-    ] {
-        assert_eq!(entries.out.matches(kind).count(), 1, "{entries:?}");
-    }
-}
-
-for_each_release!(released_python_tests_still_pass, since 0.2, exhaustive);
-fn released_python_tests_still_pass(version: Version) {
-    let release = version.unpack(&["packages"]);
+#[test]
+fn released_python_tests_still_pass() {
+    let release = NEWEST.unpack(&["packages"]);
     fs::remove_dir_all(release.path("client/python/src")).unwrap();
     link_vectors_and_contract(&release);
     succeed(
@@ -213,9 +140,9 @@ fn released_python_tests_still_pass(version: Version) {
     );
 }
 
-for_each_release!(released_typescript_tests_still_pass, since 0.2, exhaustive);
-fn released_typescript_tests_still_pass(version: Version) {
-    let release = version.unpack(&["packages"]);
+#[test]
+fn released_typescript_tests_still_pass() {
+    let release = NEWEST.unpack(&["packages"]);
     let package = release.path("client/typescript");
     fs::remove_dir_all(package.join("src")).unwrap();
     succeed(

@@ -1,5 +1,4 @@
-//! The relay's directory and answers of a release, under today's relay and under its own, with
-//! today's nodes.
+//! The relay's directory and answers of a release, with today's nodes.
 
 use std::{fs, path::Path, process::Child};
 
@@ -7,7 +6,10 @@ use proofline_cluster::{Binaries, PlannedRelay, http};
 use proofline_kit::eventually;
 use serde_json::{Value, json};
 
-use crate::{Version, lacks, packages, stored::StoredCluster, succeed, today};
+use crate::{
+    NEWEST, Version, lacks, packages, released, released_programs, stored::StoredCluster, succeed,
+    today,
+};
 
 /// What differs when the same is asked again in another session. Each must still be there.
 const MAY_DIFFER: [&str; 8] = [
@@ -142,19 +144,16 @@ async fn assert_answers_as_recorded(relay: &Relay, stored: &StoredCluster) {
             "was {old}, is {new}"
         );
         assert!(
-            MAY_DIFFER.iter().all(|field| {
-                // Releases before 0.4.0 lacked these.
-                let may_be_new = ["approval", "grant"].contains(field) && old.get(field).is_none();
-                may_be_new || old[field].is_string() == new[field].is_string()
-            }),
+            MAY_DIFFER
+                .iter()
+                .all(|field| old[field].is_string() == new[field].is_string()),
             "was {old}, is {new}"
         );
     }
 }
 
-for_each_release!(async new_relay_drains_old_queue_serves_old_callers, since 0.2, exhaustive);
-async fn new_relay_drains_old_queue_serves_old_callers(version: Version) {
-    let packages = packages::Released::build(version);
+for_each_release!(async new_relay_drains_old_queue, since 0.2, exhaustive);
+async fn new_relay_drains_old_queue(version: Version) {
     let stored = StoredCluster::unpack(version, &[]).await;
     let binaries = Binaries::beside_current().unwrap();
     let mut cluster = stored.start(binaries.clone()).await;
@@ -172,7 +171,6 @@ async fn new_relay_drains_old_queue_serves_old_callers(version: Version) {
 
     let relay = Relay::start(&stored, &binaries).await;
     assert_eq!(relay.queued_entries(&stored).await, "3");
-    assert_answers_as_recorded(&relay, &stored).await;
     if version >= Version::V0_4 {
         // The release left this call without an outcome.
         relay
@@ -186,6 +184,19 @@ async fn new_relay_drains_old_queue_serves_old_callers(version: Version) {
             "2"
         );
     }
+    drop(relay);
+    cluster.stop_all().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_relay_serves_released_callers() {
+    let packages = packages::Released::build();
+    let stored = StoredCluster::unpack(NEWEST, &[]).await;
+    let binaries = Binaries::beside_current().unwrap();
+    let mut cluster = stored.start(binaries.clone()).await;
+    let relay = Relay::start(&stored, &binaries).await;
+
+    assert_answers_as_recorded(&relay, &stored).await;
     for session in packages.run_agents(&relay.planned) {
         // An allowed call with its outcome, a denied call, and a recorded event.
         relay.queued_entries(&stored).await;
@@ -199,135 +210,15 @@ async fn new_relay_drains_old_queue_serves_old_callers(version: Version) {
     cluster.stop_all().await.unwrap();
 }
 
-for_each_release!(async old_relay_works_with_new_nodes, since 0.2, exhaustive);
-async fn old_relay_works_with_new_nodes(version: Version) {
-    let stored = StoredCluster::unpack(version, &[]).await;
+#[tokio::test(flavor = "multi_thread")]
+async fn released_relay_works_with_new_nodes() {
+    let stored = StoredCluster::unpack(NEWEST, &[]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
-    let relay = Relay::start(&stored, &Binaries::in_directory(version.programs())).await;
+    let relay = Relay::start(&stored, &released_programs()).await;
     assert_eq!(relay.queued_entries(&stored).await, "3");
     assert_answers_as_recorded(&relay, &stored).await;
     drop(relay);
     cluster.stop_all().await.unwrap();
-}
-
-for_each_release!(async upgrade_keeps_approvals_leaves_no_cleartext, since 0.2, exhaustive);
-async fn upgrade_keeps_approvals_leaves_no_cleartext(version: Version) {
-    let stored = StoredCluster::unpack(version, &[]).await;
-    let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
-    let old = Relay::start(&stored, &Binaries::in_directory(version.programs())).await;
-    let arguments = json!({ "command": "npm publish --tag quince" });
-    let ask = |id: &str| json!({ "id": id, "session": "upgraded", "tool": "Bash", "arguments": arguments, "timeout_ms": 30_000 });
-    let hook = |id: &str| json!({ "hook_event_name": "PreToolUse", "session_id": "hooked", "tool_use_id": id, "tool_name": "Bash", "tool_input": arguments });
-    let renamed = |id: &str| json!({ "id": id, "session": "renamed", "tool": "Bash", "arguments": arguments, "timeout_ms": 30_000 });
-    let mut pending = Vec::new();
-    for request in [ask("same"), renamed("first")] {
-        pending.push(
-            old.post("/v1/ask", &request).await["index"]
-                .as_str()
-                .unwrap()
-                .to_owned(),
-        );
-    }
-    let denial = old
-        .post("/v1/hooks/claude-code", &hook("1"))
-        .await
-        .to_string();
-    pending.push(
-        denial
-            .split_once("needs approval ")
-            .unwrap()
-            .1
-            .chars()
-            .take_while(char::is_ascii_digit)
-            .collect(),
-    );
-    let running = json!({ "session": "kim@acme.example", "tool": "Read", "arguments": { "file_path": "/srv/a" }, "timeout_ms": 30_000 });
-    let session_of = |answer: Value| {
-        stored.answer(&format!("log show {}", answer["index"].as_str().unwrap()))["core"]["session"]
-            ["session_id"]
-            .take()
-    };
-    let session = session_of(old.post("/v1/ask", &running).await);
-    assert!(session.is_string());
-    cluster.stop_all().await.unwrap();
-    let queued = json!({ "events": [{ "session": "late", "intent_declared": {}, "payloads": [{ "name": "prompt", "text": "Peel a quince" }] }] });
-    let token = fs::read_to_string(&old.planned.token).unwrap();
-    assert_eq!(
-        http::call(
-            old.planned.address,
-            "POST",
-            "/v1/events",
-            token.trim(),
-            &queued.to_string()
-        )
-        .await
-        .unwrap()
-        .status,
-        202
-    );
-    let store = old
-        .planned
-        .config
-        .with_file_name("data")
-        .join("acme/records.redb");
-    drop(old);
-
-    // Release 0.3.0 encrypts content, but keeps the operands of a command in its resources.
-    let secret: &[u8] = if version == Version::V0_2 {
-        b"quince"
-    } else {
-        b"a quince"
-    };
-    let has_clear_text = || {
-        fs::read(&store)
-            .unwrap()
-            .windows(secret.len())
-            .any(|window| window == secret)
-    };
-    assert_eq!(has_clear_text(), version == Version::V0_2);
-
-    let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
-    let relay = Relay::start(&stored, &Binaries::beside_current().unwrap()).await;
-    assert!(!has_clear_text() && !store.with_extension("old").exists());
-    for index in pending {
-        stored.answer(&format!(
-            "approval grant {index} --reason upgrade --signer rita=cluster/keys/rita.key.pem"
-        ));
-    }
-    for request in [ask("same"), renamed("second")] {
-        assert_eq!(
-            relay.post("/v1/ask", &request).await["verdict"],
-            "allow",
-            "{request}"
-        );
-    }
-    assert_eq!(
-        relay.post("/v1/hooks/claude-code", &hook("2")).await,
-        json!({})
-    );
-    assert_eq!(
-        session_of(relay.post("/v1/ask", &running).await),
-        session,
-        "a running session keeps its name"
-    );
-    let until = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    while !stored
-        .ask(&today("proofline"), "session show late")
-        .out
-        .contains("Peel a quince")
-    {
-        assert!(
-            std::time::Instant::now() < until,
-            "the queued payload does not arrive"
-        );
-    }
-    drop(relay);
-    cluster.stop_all().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn unencrypted_relay_directory_is_migrated() {
-    upgrade_keeps_approvals_leaves_no_cleartext(Version::V0_2).await;
 }
 
 /// Stops a development cluster when dropped.
@@ -359,7 +250,7 @@ async fn dev_cluster_starts_old_data_status_is_readable(version: Version) {
             .contains("3 nodes are ready")
     );
     assert!(
-        up.run(&version.program("proofline-cluster"), "status")
+        up.run(&released("proofline-cluster"), "status")
             .contains("node-3")
     );
 }

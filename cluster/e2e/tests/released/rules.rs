@@ -8,10 +8,11 @@ use std::{
 };
 
 use proofline_kit::in_checkout;
-use proofline_proto::risk::TAG_PREFIX;
 use serde_json::{Value, json};
 
-use crate::{Said, Version, assert_says_as_much, assert_says_as_much_except, say, succeed, today};
+use crate::{
+    Said, Version, assert_says_as_much, assert_says_as_much_except, released, say, succeed, today,
+};
 
 /// One of each kind that the shipped conditions tell apart, and a harmless one.
 const COMMANDS: [&str; 9] = [
@@ -26,45 +27,29 @@ const COMMANDS: [&str; 9] = [
     "cd /srv && cat .env",
 ];
 
-/// Runs the old command line, which must succeed, and today's.
+/// Runs the released command line, which must succeed, and today's.
 #[track_caller]
-fn assert_same_answer(
-    version: Version,
-    what: &str,
-    arguments: impl Fn(&mut Command) -> &mut Command,
-) {
-    let old = succeed(arguments(&mut Command::new(version.program("proofline"))));
+fn assert_same_answer(what: &str, arguments: impl Fn(&mut Command) -> &mut Command) {
+    let old = succeed(arguments(&mut Command::new(released("proofline"))));
     let new = say(arguments(&mut Command::new(today("proofline"))));
-    // The digest of a call's arguments is now keyed.
-    assert_says_as_much_except(
-        &without_operands(old),
-        &without_operands(new),
-        &["action_digest"],
-        what,
-    );
+
+    // Each dry run digests a call's arguments with a key of its own.
+    let [old, new] = [old, new].map(without_digests);
+    assert_says_as_much_except(&old, &new, &["action_digest"], what);
 }
 
-/// Cuts each `command:` resource to its program. That releases put the operands into the log was a
-/// wrong result. Also leaves out the tags that name risks for exceptions, which are an addition.
-fn without_operands(said: Said) -> Said {
-    fn cut(value: &mut Value) {
-        match value {
-            Value::String(uri) if uri.starts_with("command:") => {
-                uri.truncate(uri.find(' ').unwrap_or(uri.len()))
-            }
-            Value::Array(items) => {
-                items.retain(|it| !it.as_str().is_some_and(|tag| tag.starts_with(TAG_PREFIX)));
-                items.iter_mut().for_each(cut);
-            }
-            Value::Object(members) => members.values_mut().for_each(cut),
-            _ => (),
-        }
-    }
-
-    let mut documents = said.json();
-    documents.iter_mut().for_each(cut);
+/// Removes the digest from each resource such as `command:git push #0b2ef6bb9e528efe`.
+fn without_digests(said: Said) -> Said {
+    let is_digest = |text: &str| hex::decode(text).is_ok();
+    let parts = said
+        .out
+        .split(" #")
+        .map(|part| match part.split_at_checked(16) {
+            Some((digest, rest)) if is_digest(digest) => rest,
+            _ => part,
+        });
     Said {
-        out: documents.iter().map(Value::to_string).collect(),
+        out: parts.collect::<Vec<_>>().join(" #"),
         ..said
     }
 }
@@ -76,7 +61,7 @@ fn rule_packs_judge_as_before(version: Version) {
         ("coding-agents.cedar", "scenarios-coding-agents"),
     ] {
         let rules = version.file(pack);
-        assert_same_answer(version, pack, |command| {
+        assert_same_answer(pack, |command| {
             command
                 .args(["rules", "check", "--output", "json"])
                 .arg(&rules)
@@ -84,22 +69,14 @@ fn rule_packs_judge_as_before(version: Version) {
         // Today's scenarios are only the input here: the old program says what is right, even if a
         // scenario expects something else.
         let scenarios = fs::read_dir(in_checkout("client/rules").join(scenarios)).unwrap();
-        let is_readable_by_old = |file: &PathBuf| {
-            let text = fs::read_to_string(file).unwrap();
-            !text.contains("\"unsourced_local\"")
-                && (version >= Version::V0_3 || !text.contains("\"provenance\""))
-        };
-        let scenarios: Vec<PathBuf> = scenarios
-            .map(|file| file.unwrap().path())
-            .filter(is_readable_by_old)
-            .collect();
+        let scenarios: Vec<PathBuf> = scenarios.map(|file| file.unwrap().path()).collect();
         let play = |program: PathBuf| {
             say(Command::new(program)
                 .args(["rules", "test", "--output", "json"])
                 .arg(&rules)
                 .args(&scenarios))
         };
-        let old = play(version.program("proofline"));
+        let old = play(released("proofline"));
         assert!(old.json()[0]["failed"].is_number(), "{old:?}");
         assert_says_as_much(&old, &play(today("proofline")), pack);
     }
@@ -142,10 +119,9 @@ fn trace_for(text: &str) -> Value {
     let span = |(number, (name, command)): (u64, (&String, &&str))| {
         let (path, url) = ("/srv/app/../app/.env", "https://api.example/v1/orders");
         let mut arguments = json!({ "command": command, "cmd": command, "file_path": path, "path": path, "dir_path": "/srv", "url": url });
-        // A remote database's statement that is no SQL is now held.
         arguments["sql"] = "SELECT 1".into();
         arguments["query"] = "SELECT 1".into();
-        // A call that lacks an argument of its map is now marked as unreadable.
+        // A call that lacks an argument of its map is marked as unreadable.
         for rest in text.split("arguments.").skip(1) {
             let name = rest
                 .split(|it: char| !it.is_alphanumeric() && it != '_')
@@ -172,10 +148,10 @@ fn trace_for(text: &str) -> Value {
     json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": (1..).zip(calls).map(span).collect::<Vec<_>>() }] }] })
 }
 
-fn assert_same_events(version: Version, traces: &Path, maps: &[PathBuf]) {
+fn assert_same_events(traces: &Path, maps: &[PathBuf]) {
     let flags =
         "import otlp --dry-run --tenant acme --issuer https://idp.example --subjects as-given";
-    assert_same_answer(version, &format!("{maps:?}"), |command| {
+    assert_same_answer(&format!("{maps:?}"), |command| {
         command
             .args(flags.split(' '))
             .arg(traces)
@@ -185,11 +161,7 @@ fn assert_same_events(version: Version, traces: &Path, maps: &[PathBuf]) {
 
 for_each_release!(released_tool_maps_give_the_same_events, since 0.2, exhaustive);
 fn released_tool_maps_give_the_same_events(version: Version) {
-    assert_same_events(
-        version,
-        &version.file("traces.jsonl.gz"),
-        &[version.import_tools()],
-    );
+    assert_same_events(&version.file("traces.jsonl.gz"), &[version.import_tools()]);
 
     let common: &[&str] = if version >= Version::V0_3 {
         &["protocol", "programs", "conditions"]
@@ -218,6 +190,6 @@ fn released_tool_maps_give_the_same_events(version: Version) {
             trace_for(&fs::read_to_string(map).unwrap()).to_string(),
         )
         .unwrap();
-        assert_same_events(version, traces.path(), &maps);
+        assert_same_events(traces.path(), &maps);
     }
 }

@@ -12,13 +12,11 @@ use proofline_kit::eventually;
 use serde_json::Value;
 use tokio::sync::{Mutex, MutexGuard};
 
-use crate::{Release, Said, Version, lacks, say, succeed, today};
+use crate::{Release, Said, Version, lacks, released, released_programs, say, succeed, today};
 
 pub(crate) const SIGNERS: &str =
     "--signer alice=cluster/keys/alice.key.pem --signer bob=cluster/keys/bob.key.pem";
 
-/// Each program is asked about the same log: only `session show` writes, when it reads content, so
-/// it comes last.
 const QUESTIONS_V0_1: [&str; 27] = [
     "status",
     "checkpoint",
@@ -146,7 +144,8 @@ impl StoredCluster {
         let (kept, erased, erasure) = match self.release.version {
             Version::V0_3 => (584, 591, "598"),
             Version::V0_4 => (541, 551, "561"),
-            _ => (576, 585, "594"),
+            Version::V0_5 => (576, 585, "594"),
+            _ => (580, 589, "598"),
         };
 
         self.answer(&format!("payload get {kept} --name prompt --out kept.txt"));
@@ -167,12 +166,26 @@ impl StoredCluster {
     }
 }
 
+/// Whether the log grows by this question under any apply version, because it reads content or looks
+/// for waiting erasures. These come last, so that the others are about the same log.
+fn is_always_recorded(question: &str) -> bool {
+    ["hold list", "payload erasure", "session show"]
+        .iter()
+        .any(|words| question.starts_with(words))
+}
+
 /// Returns what `new` fails to say of what `old` said to the same question.
 fn difference(version: Version, question: &str, old: &Said, new: &Said) -> Vec<String> {
     let (before, now) = (Value::from(old.json()), Value::from(new.json()));
     let also = match (version, question) {
-        (Version::V0_1, "status") => &["version"][..],
-        (Version::V0_1, _) => &[],
+        (Version::V0_1, "status") => &[
+            "version",
+            "commit",
+            "apply_version_known",
+            "retention_unix_ns",
+            "clients",
+        ][..],
+        (Version::V0_1, _) if !is_always_recorded(question) => &[],
         // From apply version 2 on, reading makes the log grow.
         _ => &["checkpoint_size"],
     };
@@ -273,9 +286,8 @@ fn assert_knows_its_imports(stored: &StoredCluster) {
 
 for_each_release!(async released_cluster_opens_and_continues);
 async fn released_cluster_opens_and_continues(version: Version) {
-    let stored = StoredCluster::unpack(version, &[]).await;
-    let old = version.program("proofline");
-    let questions = match version {
+    let old = released("proofline");
+    let mut questions = match version {
         Version::V0_1 => QUESTIONS_V0_1.to_vec(),
         Version::V0_2 => [
             &QUESTIONS_SINCE_V0_2[..],
@@ -291,7 +303,7 @@ async fn released_cluster_opens_and_continues(version: Version) {
             ],
         ]
         .concat(),
-        Version::V0_4 | Version::V0_5 => [
+        Version::V0_4 | Version::V0_5 | Version::V0_6 => [
             &QUESTIONS_SINCE_V0_2[..],
             &[
                 "entry 572",
@@ -303,23 +315,24 @@ async fn released_cluster_opens_and_continues(version: Version) {
         .concat(),
     };
 
-    let mut cluster = stored
-        .start(Binaries::in_directory(version.programs()))
-        .await;
+    questions.sort_by_key(|question| is_always_recorded(question));
+
+    let stored = StoredCluster::unpack(version, &[]).await;
+    let mut cluster = stored.start(released_programs()).await;
     stored.keep_content();
     let before: Vec<Said> = questions
         .iter()
         .map(|question| succeed(&mut stored.command(&old, question)))
         .collect();
-    let size: u64 = stored.answer("checkpoint")["size"]
-        .as_str()
-        .unwrap()
-        .parse()
-        .unwrap();
     cluster.stop_all().await.unwrap();
+    drop((cluster, stored));
+
+    // A fresh copy, so that today's nodes do every migration themselves.
+    let stored = StoredCluster::unpack(version, &[]).await;
+    let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
+    stored.keep_content();
 
     // A node can be ready before it has reached every peer.
-    let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     if questions.contains(&"status") {
         eventually("one node may fail", async || {
             stored.ask(&old, "status").json()[0]["status"]["failure_tolerance"] == 1
@@ -327,24 +340,17 @@ async fn released_cluster_opens_and_continues(version: Version) {
         .await;
     }
 
-    for program in [&old, &today("proofline")] {
-        // Today's program looks for waiting erasures with these, and the log records that read.
-        let mut asked: Vec<_> = questions.iter().zip(&before).collect();
-        asked.sort_by_key(|(it, _)| {
-            it.starts_with("hold list") || it.starts_with("payload erasure")
-        });
-        let lacking: Vec<_> = asked
-            .into_iter()
-            .flat_map(|(question, said)| {
-                difference(version, question, said, &stored.ask(program, question))
-            })
-            .collect();
-        assert!(
-            lacking.is_empty(),
-            "{} lacks what it was told before: {lacking:#?}",
-            program.display()
-        );
+    let mut lacking = Vec::new();
+    for (question, said) in questions.iter().zip(&before) {
+        for program in [&old, &today("proofline")] {
+            let lacks = difference(version, question, said, &stored.ask(program, question));
+            lacking.extend(lacks.into_iter().map(|lack| (program.clone(), lack)));
+        }
     }
+    assert!(lacking.is_empty(), "{lacking:#?}");
+
+    let checkpoint = stored.answer("checkpoint");
+    let size: u64 = checkpoint["size"].as_str().unwrap().parse().unwrap();
 
     // The journals are beside the profile, so both programs continue in the existing lane.
     for (program, session) in [(today("proofline"), "run-new"), (old, "run-old")] {

@@ -1,5 +1,5 @@
-//! A cluster of an earlier release, with its relay if it has one, is upgraded under load, and then
-//! raised to today's apply version if that is later.
+//! A cluster of the newest release, with its relay, is upgraded under load, and then raised to
+//! today's apply version if that is later.
 
 use std::{
     fs,
@@ -18,9 +18,10 @@ use prost::bytes::Bytes;
 use serde_json::json;
 
 use crate::{
-    Version,
+    NEWEST,
     mixed::{Mixed, release_with_a_key},
-    today,
+    relay::Relay,
+    released, released_programs, today,
 };
 
 const IN_TIME: Duration = Duration::from_secs(60);
@@ -98,18 +99,18 @@ async fn entries(plan: &Plan) -> Vec<Bytes> {
     entries
 }
 
-for_each_release!(async rolling_upgrade_works_under_load, exhaustive);
-async fn rolling_upgrade_works_under_load(version: Version) {
-    let release = release_with_a_key(version);
+#[tokio::test(flavor = "multi_thread")]
+async fn rolling_upgrade_works_under_load() {
+    let release = release_with_a_key();
     let (old, new, node) = (
-        release.program("proofline"),
+        released("proofline"),
         today("proofline"),
-        release.program("proofline-node"),
+        released("proofline-node"),
     );
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
-    plan.begin_under(version.apply_version()).unwrap();
+    plan.begin_under(NEWEST.apply_version()).unwrap();
     let mut mixed = Mixed::of_old_nodes(plan.clone(), release, &node).await;
-    let can_be_raised = version.apply_version() < APPLY_VERSION;
+    let can_be_raised = NEWEST.apply_version() < APPLY_VERSION;
     if can_be_raised {
         let early = mixed.raise_apply_version();
         assert_ne!(
@@ -127,21 +128,13 @@ async fn rolling_upgrade_works_under_load(version: Version) {
             load.acknowledged.fetch_add(1, Ordering::Relaxed);
         }
     })];
-    let mut relay = None;
-    if version >= Version::V0_2 {
-        let (planned, load) = (
-            PlannedRelay::add(&plan, RelaySettings::default())
-                .await
-                .unwrap(),
-            Arc::new(Load::default()),
-        );
-        relay = Some(
-            crate::relay::Relay::of(planned.clone(), &Binaries::in_directory(version.programs()))
-                .await,
-        );
-        loads.push(("relayed", Arc::clone(&load)));
-        writers.push(tokio::spawn(report_through(planned, load)));
-    }
+
+    let planned = PlannedRelay::add(&plan, RelaySettings::default()).await;
+    let mut relay = Relay::of(planned.unwrap(), &released_programs()).await;
+    let load = Arc::new(Load::default());
+    loads.push(("relayed", Arc::clone(&load)));
+    writers.push(tokio::spawn(report_through(relay.planned.clone(), load)));
+
     all_progress(&loads).await;
     mixed.done(&new, "contain suspend other --reason before --signer RITA");
     mixed.done(&new, "checkpoint");
@@ -154,19 +147,19 @@ async fn rolling_upgrade_works_under_load(version: Version) {
         mixed.cluster.ready(index).await.unwrap();
         all_progress(&loads).await;
     }
-    if let Some(relay) = &mut relay {
-        terminate(relay.process.id()).unwrap();
-        relay.process.wait().unwrap();
-        relay.process = relay
-            .planned
-            .start(&Binaries::beside_current().unwrap())
-            .await
-            .unwrap();
-        all_progress(&loads).await;
-    }
+
+    terminate(relay.process.id()).unwrap();
+    relay.process.wait().unwrap();
+    relay.process = relay
+        .planned
+        .start(&Binaries::beside_current().unwrap())
+        .await
+        .unwrap();
+    all_progress(&loads).await;
+
     assert_eq!(
         mixed.done(&new, "status")["status"]["apply_version"],
-        version.apply_version()
+        NEWEST.apply_version()
     );
     if can_be_raised {
         let raised = mixed.raise_apply_version();
@@ -229,11 +222,7 @@ async fn rolling_upgrade_works_under_load(version: Version) {
                 .success()
         );
         let log = fs::read_to_string(mixed.cluster.log(&plan.nodes[0])).unwrap();
-        let reason = if version == Version::V0_1 {
-            "unknown field `apply_version`".to_owned()
-        } else {
-            format!("apply version {APPLY_VERSION}")
-        };
+        let reason = format!("apply version {APPLY_VERSION}");
         assert!(log.contains(&reason), "{log}");
     } else {
         mixed.cluster.ready(0).await.unwrap();

@@ -32,11 +32,11 @@ async fn upgrade_needs_two_registrars_and_all_members() {
     let alone = world.command(&["alice"], raise(2)).await.unwrap_err();
     assert_eq!(reason(&alone), "SECOND_OPERATOR_NEEDED");
     let unknown = world
-        .command(&["alice", "bob"], raise(7))
+        .command(&["alice", "bob"], raise(8))
         .await
         .unwrap_err();
     assert!(
-        unknown.message().contains("which knows apply version 6"),
+        unknown.message().contains("which knows apply version 7"),
         "{unknown:?}"
     );
 
@@ -57,8 +57,10 @@ async fn upgrade_needs_two_registrars_and_all_members() {
 
     let signers = ["alice", "bob"].map(|name| world.signer(name));
     let upgrade = ["upgrade", "--signer", &signers[0], "--signer", &signers[1]];
-    let unknown = [&upgrade[..], &["--to", "7"]].concat();
-    expect(&world.run("admin", &unknown), 2, "upgrade `proofline`");
+    for (to, advice) in [("7", "give --draft"), ("8", "upgrade `proofline`")] {
+        let arguments = [&upgrade[..], &["--to", to]].concat();
+        expect(&world.run("admin", &arguments), 2, advice);
+    }
     expect(&world.run("admin", &upgrade), 0, "proven in the tree");
     expect(&world.run("admin", &["status"]), 0, "apply version   6\n");
     let again = world

@@ -4,9 +4,11 @@
 use std::{fs, time::Duration};
 
 use proofline_cluster::{PlannedRelay, RelaySettings, TENANT};
-use proofline_kit::{Kit, Relay, in_checkout, model_names, prelude::*};
+use proofline_kit::{Kit, Relay, in_checkout, model_names, payloads, prelude::*};
+use proofline_ledger::limits::APPLY_VERSION;
 use serde_json::json;
 
+const RELEASES: [&str; 6] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
 const YEAR: Duration = Duration::from_hours(365 * 24);
 
 fn open(release: &str) -> Kit {
@@ -86,7 +88,7 @@ fn assert_collector_continues_its_lane(kit: &Kit) {
 
 #[test]
 fn node_journal_and_evidence_open() {
-    for release in ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"] {
+    for release in RELEASES {
         println!("release {release}");
         let kit = open(release);
 
@@ -95,9 +97,37 @@ fn node_journal_and_evidence_open() {
     }
 }
 
+fn raise_apply_version(kit: &Kit) {
+    let to = APPLY_VERSION.to_string();
+    kit.sign_as_registrars(&["cluster", "upgrade", "--to", &to, "--draft", "--yes"]);
+}
+
+#[test]
+fn first_journal_continues_in_a_later_log() {
+    let kit = open("0.1.0");
+    raise_apply_version(&kit);
+    kit.end_log();
+
+    assert_collector_continues_its_lane(&kit);
+}
+
+#[tokio::test]
+async fn stored_content_stays_erasable() {
+    for release in RELEASES {
+        let kit = open(release);
+        raise_apply_version(&kit);
+        payloads::holds(&kit, 0, 1).await;
+
+        let erase = "payload erase --session open --ground secret --tenant acme";
+        kit.sign_as_registrars(&erase.split(' ').collect::<Vec<_>>());
+        payloads::holds(&kit, 0, 0).await;
+    }
+}
+
 #[tokio::test]
 async fn relay_delivers_its_queue_once() {
-    for release in ["0.2.0", "0.3.0", "0.4.0", "0.5.0"] {
+    // The first release has no relay.
+    for release in &RELEASES[1..] {
         let kit = open(release);
         let mut relay =
             Relay::start(PlannedRelay::configure(kit.plan(), RelaySettings::default()).unwrap());

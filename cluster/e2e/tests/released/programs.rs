@@ -1,8 +1,5 @@
-//! The programs of release 0.5.0 on a log of apply version 6, which today's nodes serve under
+//! The clients of the newest release on a log of its apply version, which today's nodes serve under
 //! today's packs and tool maps.
-//!
-//! That version changes how events are judged, and no format. So only a replay and new audit packs
-//! may need a later release.
 
 use std::{fs, process::Command};
 
@@ -11,16 +8,15 @@ use proofline_kit::{eventually, expect};
 use serde_json::{Value, json};
 
 use crate::{
-    Version,
+    NEWEST,
     console::Console,
+    lacks,
     mixed::{Mixed, release_with_a_key},
     packages::released_python,
     relay::Relay,
-    say, succeed, today,
+    released, released_programs, succeed, today,
 };
 
-const RELEASE: Version = Version::V0_5;
-const APPLY_VERSION: u32 = 6;
 const REGISTRARS: &str = "--signer ALICE --signer BOB";
 
 /// Questions about the history that [`write_history`] leaves.
@@ -59,10 +55,10 @@ with Collector(sys.argv[1], timeout_s=60) as collector:
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_programs_work_on_apply_version_6() {
-    let release = release_with_a_key(RELEASE);
+async fn released_clients_work_with_new_nodes() {
+    let release = release_with_a_key();
     let plan = Plan::create(&release.path("cluster"), 1, Tls::Mutual).unwrap();
-    plan.begin_under(APPLY_VERSION).unwrap();
+    plan.begin_under(NEWEST.apply_version()).unwrap();
     let mut mixed = Mixed::found(plan, release, None).await;
     let old_relay = add_collector(&mixed, "old-relay").await;
     add_collector(&mixed, "python").await;
@@ -71,28 +67,21 @@ async fn released_programs_work_on_apply_version_6() {
 
     assert_relay_and_approving_work(&mixed, old_relay).await;
     assert_python_collector_works(&mixed);
-    assert_queries_work(&mixed);
-
-    // The release shows no row for a shell's request for a token, so the tables now differ.
     use_shell_token(&mixed, token_relay).await;
-    QUERIES.iter().for_each(|it| drop(run_released(&mixed, it)));
+    assert_queries_work(&mixed);
     assert_backup_works(&mixed);
     assert_feed_works(&mixed);
     assert_verifier_works(&mixed);
     assert_console_works(&mixed).await;
-    assert_replay_stops(&mixed);
+    run_released(&mixed, "evidence replay");
 
     let status = mixed.done(&today("proofline"), "cluster status");
-    assert_eq!(status["status"]["apply_version"], APPLY_VERSION);
+    assert_eq!(status["status"]["apply_version"], NEWEST.apply_version());
 
-    assert_release_sees_approvals_end_at_a_loss(&mut mixed).await;
     mixed.cluster.stop_all().await.unwrap();
-    assert_node_refuses_the_directory(&mixed);
 }
 
-/// Writes, with today's programs, what the release must then read. Each feature of apply version 6
-/// belongs here, before the log's end, and in the session `work` if it can. Only a loss comes last,
-/// because no export across it is complete.
+/// Writes, with today's programs, what the release must then read.
 async fn write_history(mixed: &Mixed) {
     let run = |line: &str| mixed.done(&today("proofline"), line);
     let maps = [
@@ -115,7 +104,6 @@ async fn write_history(mixed: &Mixed) {
     run_shell(&relay, "work", "npm publish", "require_approval").await;
     assert_guard_works(mixed, &relay, "guard-of-new-relay");
 
-    // The release cannot parse an exception, so it is gone before the release approves anything.
     let exception = mixed
         .cluster
         .plan
@@ -129,7 +117,6 @@ async fn write_history(mixed: &Mixed) {
     };
     activate(&format!("{} --add", exception.display()));
     run_shell(&relay, "work", "gh pr merge 7", "allow").await;
-    activate("--remove exception/merge");
 
     run_shell(&relay, "suspended", "cargo test", "allow").await;
     run("contain suspend suspended --reason drill --signer RITA");
@@ -223,7 +210,7 @@ async fn start_relay(mixed: &Mixed, planned: PlannedRelay, binaries: &Binaries) 
     .unwrap();
     let relay = Relay::of(planned, binaries).await;
 
-    // On a busy machine, the relay of 0.5.0 decides before it has read them.
+    // On a busy machine, a relay may decide before it has read them.
     eventually("the relay uses the maps in the log", async || {
         let index = run_shell(&relay, "probes", "true", "allow").await;
         let entry = mixed.done(&today("proofline"), &format!("log show {index}"));
@@ -246,32 +233,24 @@ async fn finish_a_call(relay: &Relay, session: &str) {
     let outcome = json!({ "status": "succeeded", "result": "print(42)" });
     relay.post(&path, &outcome).await;
 
-    // Only today's relay records a greater count.
     let counted = json!({ "status": "succeeded", "result": "print(42)", "records": 7 });
-    if session == "work" {
-        relay.post(&path, &counted).await;
-    }
+    relay.post(&path, &counted).await;
 }
 
 /// Asks for a shell command, asserts its verdict, and returns the index of its entry.
 async fn run_shell(relay: &Relay, session: &str, command: &str, verdict: &str) -> String {
-    let mut request = json!({ "session": session, "tool": "Bash", "arguments": { "command": command }, "timeout_ms": 30_000 });
-
-    // The facts of a finding then have a field that the release does not know.
-    if session == "work" {
-        request["model"] = json!("model-1");
-    }
+    let request = json!({ "session": session, "model": "model-1", "tool": "Bash", "arguments": { "command": command }, "timeout_ms": 30_000 });
     let answer = relay.post("/v1/ask", &request).await;
     assert_eq!(answer["verdict"], verdict, "{command}: {answer}");
     answer["index"].as_str().unwrap().to_owned()
 }
 
 fn run_released(mixed: &Mixed, line: &str) -> Value {
-    mixed.done(&RELEASE.program("proofline"), line)
+    mixed.done(&released("proofline"), line)
 }
 
 async fn assert_relay_and_approving_work(mixed: &Mixed, planned: PlannedRelay) {
-    let relay = start_relay(mixed, planned, &Binaries::in_directory(RELEASE.programs())).await;
+    let relay = start_relay(mixed, planned, &released_programs()).await;
     finish_a_call(&relay, "old").await;
     run_shell(&relay, "old", "git push --force origin main", "deny").await;
     run_shell(&relay, "suspended", "cargo check", "deny").await;
@@ -302,7 +281,7 @@ fn assert_guard_works(mixed: &Mixed, relay: &Relay, session: &str) {
         let file = mixed.release.path("hook.json");
         fs::write(&file, input.to_string()).unwrap();
 
-        let mut guard = Command::new(RELEASE.program("proofline-guard"));
+        let mut guard = Command::new(released("proofline-guard"));
         guard.args(["hook", "claude-code", "--relay"]);
         guard.arg(format!("http://{}", relay.planned.address));
         guard.arg("--token-file").arg(&relay.planned.token);
@@ -319,7 +298,7 @@ fn assert_guard_works(mixed: &Mixed, relay: &Relay, session: &str) {
 }
 
 async fn assert_console_works(mixed: &Mixed) {
-    let program = RELEASE.program("proofline");
+    let program = released("proofline");
     let console = Console::start(&mixed.release, |line| mixed.command(&program, line));
     console
         .shows("/sessions", &["work", "suspended", "python"])
@@ -336,30 +315,9 @@ async fn assert_console_works(mixed: &Mixed) {
     }
 }
 
-fn assert_replay_stops(mixed: &Mixed) {
-    let replayed = mixed.run(&RELEASE.program("proofline"), "evidence replay");
-    assert_ne!(replayed.code, Some(0), "{replayed:?}");
-    assert!(
-        format!("{replayed:?}").contains("apply version"),
-        "{replayed:?}"
-    );
-}
-
-fn assert_node_refuses_the_directory(mixed: &Mixed) {
-    let plan = &mixed.cluster.plan;
-    let mut node = Command::new("timeout");
-    node.arg("60").arg(RELEASE.program("proofline-node"));
-    node.args(["run", "--config"])
-        .arg(plan.config(plan.nodes.last().unwrap()));
-
-    let refused = say(&mut node);
-    assert_eq!(refused.code, Some(1), "{refused:?}");
-    assert!(refused.err.contains("apply version"), "{refused:?}");
-}
-
 fn assert_python_collector_works(mixed: &Mixed) {
     succeed(
-        released_python(&RELEASE.unpack(&["packages"]))
+        released_python(&NEWEST.unpack(&["packages"]))
             .args(["-c", PYTHON_COLLECTOR])
             .arg(mixed.cluster.plan.profile("python")),
     );
@@ -370,34 +328,17 @@ fn assert_queries_work(mixed: &Mixed) {
         run_released(mixed, query);
     }
 
-    let [old, new] = [RELEASE.program("proofline"), today("proofline")]
+    let [old, new] = [released("proofline"), today("proofline")]
         .map(|program| mixed.done(&program, "log calls")["calls"].clone());
-    let verdicts = |reports: Vec<&Value>| {
-        let mut rows = Vec::from_iter(
-            reports
-                .iter()
-                .map(|it| format!("{} {}", it["index"], it["verdict"])),
-        );
-        rows.sort();
-        rows
-    };
-
-    // The release gives the retry after an approval a row of its own.
-    let old = verdicts(old.as_array().unwrap().iter().collect());
-    let reports = new
-        .as_array()
-        .unwrap()
-        .iter()
-        .flat_map(|row| row["reports"].as_array().unwrap());
-    assert!(old.len() >= 13, "{old:?}");
-    assert_eq!(old, verdicts(reports.collect()));
+    assert!(old.as_array().unwrap().len() >= 13, "{old}");
+    assert_eq!(lacks(&old, &new, &[]), [""; 0]);
 }
 
 fn assert_backup_works(mixed: &Mixed) {
     let written = run_released(mixed, "backup backup --payloads --keys backup-keys");
     assert_ne!(written["payloads"]["added"].as_str().unwrap(), "0");
 
-    for program in [RELEASE.program("proofline"), today("proofline")] {
+    for program in [released("proofline"), today("proofline")] {
         let checked = mixed.done(&program, "backup backup --check");
         assert!(
             checked["logs"] == "2" && checked["entries"] == written["entries"],
@@ -424,10 +365,10 @@ fn assert_verifier_works(mixed: &Mixed) {
     run_released(mixed, "cluster trust-policy --out both-logs.policy");
     let verify = |file: &str| {
         let line = format!("{file} --policy both-logs.policy");
-        mixed.done(&RELEASE.program("proofline-verify"), &line);
+        mixed.done(&released("proofline-verify"), &line);
     };
 
-    for program in [RELEASE.program("proofline"), today("proofline")] {
+    for program in [released("proofline"), today("proofline")] {
         for export in [
             "evidence export --window --from 0",
             "evidence export --session work --payloads",
@@ -440,46 +381,4 @@ fn assert_verifier_works(mixed: &Mixed) {
 
     run_released(mixed, "audit --from 0 --out pack.zip");
     verify("pack.zip");
-}
-
-/// Restores the release's backup, which has an approval that no call has used.
-async fn assert_release_sees_approvals_end_at_a_loss(mixed: &mut Mixed) {
-    let count_holding = |mixed: &Mixed| {
-        let listed = run_released(mixed, "approval list --answered --all");
-        assert_ne!(listed["approvals"], json!([]));
-        let now = proofline_proto::clock::now_unix_ns();
-        let expiries = listed["approvals"].as_array().unwrap().iter();
-        expiries
-            .filter_map(|approval| approval["expires_unix_ns"].as_str()?.parse::<u64>().ok())
-            .filter(|expiry| *expiry > now)
-            .count()
-    };
-    assert!(count_holding(mixed) > 0);
-
-    run_released(mixed, "backup backup --payloads --keys backup-keys");
-    mixed.cluster.stop_all().await.unwrap();
-    let (node, _) = mixed.cluster.add_node().unwrap();
-    let root = mixed.cluster.plan.root.clone();
-    let recover = |step: &str| {
-        let line = format!("recover {step} --config {}.toml", node.name);
-        let mut program = Command::new(today("proofline-node"));
-        succeed(program.args(line.split(' ')).current_dir(&root));
-    };
-    recover("plan --backup ../backup --reason flood --out plan");
-    run_released(
-        mixed,
-        &format!("log sign cluster/plan/order --yes {REGISTRARS}"),
-    );
-    mixed.cluster.plan.new_peer_root(&node).unwrap();
-    recover("begin --plan plan");
-    mixed.cluster.start_all().await.unwrap();
-    mixed.cluster.plan.add_client("admin").unwrap();
-
-    run_released(mixed, "cluster trust-policy --out restored.policy");
-    fs::copy(
-        mixed.release.path("restored.policy"),
-        mixed.cluster.plan.policy(),
-    )
-    .unwrap();
-    assert_eq!(count_holding(mixed), 0);
 }
