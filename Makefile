@@ -142,8 +142,8 @@ object-storage: setup-optimised #+ back up to a real S3 server under load, lose 
 	kit="$$(ls -t $$(find $(CARGO_TARGET_DIR)/debug/deps -name 'kit-*' -type f -executable) | head -1)" && \
 		PROOFLINE_CACHE=$(CACHE) .ci/object-storage.sh $(CARGO_TARGET_DIR)/debug "$$kit"
 
-go: #- lint and test the Go package
-	@PROOFLINE_CACHE=$(CACHE) .ci/go.sh
+go: setup build #- lint and test the Go package
+	@PROOFLINE_GUARD=$(abspath $(CARGO_TARGET_DIR))/debug/proofline-guard PROOFLINE_CACHE=$(CACHE) .ci/go.sh
 
 go-install: build #+ import the Go package from a git URL for a verified append, and run its example
 	PROOFLINE_CACHE=$(CACHE) client/go/test.sh $(CARGO_TARGET_DIR)/debug
@@ -256,7 +256,8 @@ python-relay: setup build #- test the Python package against a real relay
 	$(PYTEST) client/python/tests/relay
 
 python-collector: setup build #- test the Python collector against real clusters
-	$(PYTEST) client/python/tests/cluster/test_collector.py
+	$(PYTEST) client/python/tests/collector
+	$(PYTEST) client/python/tests/cluster
 
 typescript: #- lint, type-check, test and pack the TypeScript package
 	@PROOFLINE_CACHE=$(CACHE) .ci/typescript.sh

@@ -30,12 +30,12 @@ finish() {
   return "$status"
 }
 
-begin fmt deny python typescript go lint-outside
+begin fmt deny python typescript lint-outside
 stages build-all wasm clippy rustdoc
 make+=(--assume-old={build,wasm,build-e2e,build-tests,build-docs})
 stages docs-check test
 finish
 
-begin python-relay python-collector sign-in browser
+begin python-relay python-collector go sign-in browser
 stages e2e-clusters e2e-slow released
 finish

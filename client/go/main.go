@@ -9,7 +9,7 @@
 //
 //	{"id": "call-1", "session": "run-42", "agent": "billing-01", "subject": "00u1", "tool": "refund"}
 //
-// There is no privacy filter: whatever these fields hold stays in the log for ever.
+// Apart from addresses and known kinds of secrets, what these fields hold stays in the log for ever.
 package main
 
 import (

@@ -3,6 +3,7 @@
 pub mod connect;
 pub mod credential;
 pub mod doctor;
+pub mod filter;
 pub mod hook;
 pub mod login;
 pub mod settings;

@@ -19,6 +19,7 @@ mod device;
 mod doctor;
 mod document;
 mod file_change;
+mod filter;
 mod hook;
 mod install;
 mod local_facts;

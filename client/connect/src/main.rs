@@ -12,6 +12,7 @@ use proofline_connect::command::{
     connect::{self, ConnectArguments, NoLocalRelay},
     credential::{self, CredentialArguments},
     doctor::{self, DoctorArguments},
+    filter::{self, FilterArguments},
     hook::{HookArguments, hook},
     login::{self, LoginArguments},
     settings::{self, SettingsArguments},
@@ -67,6 +68,11 @@ enum Command {
         1  a prompt or the outcome of a call could not be reported\n  \
         2  the call must not run")]
     Hook(HookArguments),
+    /// Run the privacy filter and the tool maps for a Python or Go collector, which starts this itself
+    #[command(
+        after_help = "Example:\n  proofline-guard filter --profile profile.toml --collector gateway --journals journals"
+    )]
+    Filter(FilterArguments),
 }
 
 /// An agent waits for the hook, so no threads are started.
@@ -89,6 +95,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Settings(arguments) => print(&settings::run(&arguments)?),
         Command::Credential(arguments) => print(&credential::run(&arguments).await?),
         Command::Hook(arguments) => Ok(hook(&arguments).await),
+        Command::Filter(arguments) => filter::run(&arguments).map(|()| ExitCode::SUCCESS),
     }
 }
 

@@ -3,10 +3,13 @@ package collector
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"google.golang.org/protobuf/proto"
 
 	pb "proofline.example/proofline.git/client/go/proofline/v1"
 )
@@ -47,5 +50,30 @@ func BenchmarkGo(b *testing.B) {
 			b.StopTimer()
 			b.ReportMetric(float64(b.N*load.batch)/b.Elapsed().Seconds(), "events/s")
 		})
+	}
+}
+
+// BenchmarkFilter measures both passes of an event through proofline-guard, without a ledger.
+func BenchmarkFilter(b *testing.B) {
+	dir := b.TempDir()
+	f := must(startFilter(&profile{path: filepath.Join(dir, "profile.toml")}, dir, nil))
+	defer f.close()
+
+	// Its request for the tool maps counts as failed.
+	failed := must(f.exchange(&pb.FilterRequest{Step: pb.FilterStep_FILTER_STEP_SIGN})).Calls
+
+	for _, batch := range []int{1, 100} {
+		for _, value := range []string{"clean", "password=Xk7secret9z"} {
+			b.Run(fmt.Sprintf("batch=%d/%.5s", batch, value), func(b *testing.B) {
+				event := annotation(value)
+				event.TenantId = "acme"
+				items := slices.Repeat([]*pb.FilterItem{{Event: must(proto.Marshal(event))}}, batch)
+				for b.Loop() {
+					recorded := must(f.exchange(&pb.FilterRequest{Step: pb.FilterStep_FILTER_STEP_RECORD, Items: items}))
+					must(f.exchange(&pb.FilterRequest{Step: pb.FilterStep_FILTER_STEP_SIGN, Items: recorded.Items, Calls: failed}))
+				}
+				b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N*batch), "µs/event")
+			})
+		}
 	}
 }

@@ -1,11 +1,8 @@
 // Package collector signs events, appends them to a Proofline ledger over gRPC, and verifies that
 // the log has them.
 //
-// It has NO PRIVACY FILTER. Every field of an event enters the permanent log as you give it, and
-// content is stored without redaction. Use opaque ids for people, and pass free text only as
-// [Content], which can be erased.
-//
-// Tool maps do not apply to it: rules see only what each intent states.
+// Events and content pass the privacy filter, and the tool maps read each call. Both run in the
+// program proofline-guard, which must be on PATH or named in PROOFLINE_GUARD.
 package collector
 
 import (
@@ -16,7 +13,6 @@ import (
 	"net/url"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -51,8 +47,7 @@ type Collector struct {
 	ingest  pb.IngestClient
 	logs    *logs
 	lane    *lane
-
-	hasWarnedOfMaps atomic.Bool
+	filter  *filter
 
 	sender, uploader *worker
 	workers          sync.WaitGroup
@@ -64,8 +59,8 @@ type Collector struct {
 	isClosed  bool
 }
 
-// Open reads a profile and locks the lane's journal. What an earlier process left there is delivered
-// in the background. options may be nil.
+// Open reads a profile, locks the lane's journal, and starts proofline-guard. What an earlier process
+// left in the journal is delivered in the background. options may be nil.
 func Open(profilePath string, options *Options) (*Collector, error) {
 	c := &Collector{options: *cmp.Or(options, &Options{}), sender: newWorker(), uploader: newWorker()}
 	if c.options.Lane >= lanesMax {
@@ -91,7 +86,11 @@ func Open(profilePath string, options *Options) (*Collector, error) {
 	if err != nil {
 		return nil, errors.Join(err, c.nodes.close())
 	}
-	if err := c.abandonIntents(); err != nil {
+	if c.filter, err = startFilter(c.profile, filepath.Dir(dir), c.logs); err == nil {
+		err = c.abandonIntents()
+	}
+	if err != nil {
+		c.filter.close()
 		return nil, errors.Join(err, c.nodes.close(), c.journal.Close())
 	}
 
@@ -110,25 +109,36 @@ func Open(profilePath string, options *Options) (*Collector, error) {
 // An error comes with a receipt if a node has acknowledged the event. Do not append it again then,
 // or after [ErrPending].
 func (c *Collector) Append(ctx context.Context, event *pb.Event, content ...Content) (*Receipt, error) {
-	d, err := c.draft(event, content)
+	ctx, leave := c.enter(ctx)
+	defer leave()
+	d, err := c.draft(ctx, pb.FilterStep_FILTER_STEP_RECORD, event, content, nil)
 	if err != nil {
 		return nil, err
 	}
-
-	ctx, leave := c.enter(ctx)
-	defer leave()
 	return first(c.submit(ctx, c.newRecord(d), d.payloads))
 }
 
 // AppendBatch is like Append, for up to 4,096 events that must be consecutive entries.
 func (c *Collector) AppendBatch(ctx context.Context, events []*pb.Event) ([]*Receipt, error) {
-	record := journal.Record{ID: c.journal.NewID()}
+	var items []*pb.FilterItem
 	for i, event := range events {
-		d, err := c.draft(event, nil)
+		item, err := c.filterItem(event, nil)
 		if err != nil {
 			return nil, fmt.Errorf("events[%d]: %w", i, err)
 		}
-		record.Events = append(record.Events, d.encoded)
+		items = append(items, item)
+	}
+
+	ctx, leave := c.enter(ctx)
+	defer leave()
+	filtered, err := c.filter.run(ctx, pb.FilterStep_FILTER_STEP_RECORD, items...)
+	if err != nil {
+		return nil, err
+	}
+
+	record := journal.Record{ID: c.journal.NewID()}
+	for _, item := range filtered.Items {
+		record.Events = append(record.Events, item.Event)
 	}
 	if size := totalBytes(record.Events); len(events) > batchEventsMax || size > batchBytesMax {
 		return nil, fmt.Errorf("%w: the batch has %d events and %d bytes, and the limits are %d and %d",
@@ -137,9 +147,6 @@ func (c *Collector) AppendBatch(ctx context.Context, events []*pb.Event) ([]*Rec
 	if len(events) == 0 {
 		return nil, nil
 	}
-
-	ctx, leave := c.enter(ctx)
-	defer leave()
 	return c.submit(ctx, record, nil)
 }
 
@@ -149,10 +156,26 @@ func (c *Collector) Missing(ctx context.Context, events []*pb.Event) (missing []
 	ctx, leave := c.enter(ctx)
 	defer leave()
 
+	// The log may have a session under a pseudonym.
+	named := make([][]byte, len(events))
+	for i, event := range events {
+		tenant := cmp.Or(event.GetTenantId(), c.profile.Collector.Tenant)
+		if named[i], err = proto.Marshal(&pb.Event{TenantId: tenant, Session: event.GetSession()}); err != nil {
+			return nil, fmt.Errorf("events[%d]: %w: %w", i, ErrInvalidEvent, err)
+		}
+	}
+	if named, err = c.filter.sign(ctx, named); err != nil {
+		return nil, err
+	}
+	spelled, err := decodeEvents(journal.Record{Events: named})
+	if err != nil {
+		return nil, err
+	}
+
 	request := &pb.FindEventsRequest{CollectorId: c.signer.collectorID}
-	for _, event := range events {
+	for i, event := range events {
 		request.Events = append(request.Events,
-			&pb.EventName{SessionId: event.GetSession().GetSessionId(), EventId: event.GetEventId()})
+			&pb.EventName{SessionId: spelled[i].GetSession().GetSessionId(), EventId: event.GetEventId()})
 	}
 	found, err := inNewestLog(ctx, c.logs, func() (*pb.FindEventsResponse, error) {
 		return c.ingest.FindEvents(ctx, request)
@@ -205,6 +228,7 @@ func (c *Collector) Close(ctx context.Context) error {
 
 	c.stopWorkers()
 	c.workers.Wait()
+	c.filter.close()
 	if err == nil {
 		err = c.lane.closeEpoch(ctx)
 	}
@@ -283,12 +307,23 @@ func (c *Collector) submit(
 }
 
 func (c *Collector) verify(ctx context.Context, receipt *Receipt) error {
-	proof, err := c.logs.prove(ctx, receipt.Index)
+	proof, err := c.logs.prove(ctx, receipt.Index, nil)
 	if err != nil {
 		return err
 	}
 	if err := receipt.check(proof.Entry); err != nil {
 		return err
+	}
+
+	if receipt.Duplicate() {
+		first, repeat := &pb.FilterItem{Event: proof.Entry.GetEvent().GetEvent()}, &pb.FilterItem{Event: receipt.event}
+		compared, err := c.filter.run(ctx, pb.FilterStep_FILTER_STEP_COMPARE, first, repeat)
+		if err != nil {
+			return err
+		}
+		if !compared.Same {
+			return fmt.Errorf("%w: entry %d is a different event with that id", ErrEventIDReused, receipt.Index)
+		}
 	}
 	receipt.Proof = proof
 	return nil

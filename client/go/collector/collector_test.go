@@ -285,19 +285,6 @@ func TestOpenRefusesForeignJournalsAndPlainConnections(t *testing.T) {
 	}
 }
 
-func TestOnlyAnUndescribedProposalWarnsOfToolMaps(t *testing.T) {
-	c := startLedger(t).open()
-	must(c.Propose(t.Context(), intent))
-	if c.hasWarnedOfMaps.Load() {
-		t.Error("an intent with a resource got the warning")
-	}
-
-	must(c.Propose(t.Context(), session.Event(&pb.ActionIntent{Tool: &pb.Tool{Name: "Bash"}}), Arguments("rm -rf /")))
-	if !c.hasWarnedOfMaps.Load() {
-		t.Error("an intent with only a name got no warning")
-	}
-}
-
 func TestUnknownFieldsExcuseNoFalseVerdict(t *testing.T) {
 	at := &pb.BatchPosition{CollectorId: "gateway"}
 	entry := func(verdict pb.Verdict) *pb.EntryCore {

@@ -24,7 +24,7 @@ var (
 	ErrSetAside = errors.New("set aside in the journal")
 	// ErrClosed is returned after [Collector.Close].
 	ErrClosed = errors.New("the collector is closed")
-	// ErrConfig means that the options, the profile, or a file that it names cannot be used.
+	// ErrConfig means that the options, the profile, a file that it names, or the filter cannot be used.
 	ErrConfig = errors.New("invalid configuration")
 	// ErrJournal means that the journal is locked, damaged or not writable.
 	ErrJournal = journal.ErrUnusable

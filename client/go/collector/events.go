@@ -2,6 +2,7 @@ package collector
 
 import (
 	"cmp"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -33,7 +34,7 @@ var ownerEscaper = strings.NewReplacer("%", "%25", " ", "%20")
 // A Session builds the events of one run of an agent for one person.
 type Session struct {
 	ID, Agent string
-	// Subject is the person's opaque id at Issuer. It is permanent: never a name or an address.
+	// Subject is the person's id at Issuer. It is permanent, and only an address is hidden.
 	Subject, Issuer string
 }
 
@@ -57,7 +58,7 @@ func (s Session) Event(body proto.Message) *pb.Event {
 	return event
 }
 
-// Content is stored beside the log, unredacted, and can be erased. Its event gets a salted digest.
+// Content is stored beside the log, with its secrets redacted, and can be erased. Its event gets a salted digest.
 type Content struct {
 	Name, MediaType string
 	Data            []byte // at most 1 MiB, and 3 MiB for all content of an event
@@ -66,7 +67,8 @@ type Content struct {
 // Prompt returns the content of an IntentDeclared.
 func Prompt(text string) Content { return Content{"prompt", "text/plain", []byte(text)} }
 
-// Arguments returns the content of an ActionIntent. An approval covers exactly these bytes.
+// Arguments returns the content of an ActionIntent. The tool maps read it as JSON, and an approval
+// covers exactly these bytes.
 func Arguments(text string) Content { return Content{argumentsName, "text/plain", []byte(text)} }
 
 // Result returns the content of an ActionOutcome.
@@ -79,10 +81,71 @@ type draft struct {
 	event    *pb.Event
 	encoded  []byte
 	payloads []*pb.UploadedPayload
+
+	arguments  []byte // of an intent, unredacted: the tool maps need them for its outcome
+	unreadable string // what the tool maps cannot read in them
 }
 
-// draft completes a copy of an event. The owners of the related resources own its content too.
-func (c *Collector) draft(event *pb.Event, content []Content, related ...*pb.Resource) (*draft, error) {
+// draft completes and filters a copy of an event. An outcome comes with the draft of its intent.
+func (c *Collector) draft(
+	ctx context.Context, step pb.FilterStep, event *pb.Event, content []Content, intent *draft,
+) (*draft, error) {
+	item, err := c.filterItem(event, content)
+	if err != nil {
+		return nil, err
+	}
+	var related []*pb.Resource
+	if intent != nil {
+		item.Intent, item.Arguments = intent.encoded, intent.arguments
+		related = intent.event.GetActionIntent().GetResources()
+	}
+
+	response, err := c.filter.run(ctx, step, item)
+	if err != nil {
+		return nil, err
+	}
+	filtered := response.Items[0]
+	d := &draft{event: new(pb.Event), unreadable: filtered.Unreadable}
+	if err := proto.Unmarshal(filtered.Event, d.event); err != nil {
+		return nil, err
+	}
+
+	// The owners of the intent's resources own the result too.
+	contentBytes := 0
+	for i, redacted := range filtered.Content {
+		if err := d.attach(content[i], redacted.Data, c.signer, owners(d.event, related)); err != nil {
+			return nil, fmt.Errorf("%w: content %q %w", ErrInvalidEvent, redacted.Name, err)
+		}
+		contentBytes += len(redacted.Data)
+	}
+	if contentBytes > uploadBytesMax {
+		return nil, fmt.Errorf("%w: its content has %d bytes, and the limit is %d",
+			ErrInvalidEvent, contentBytes, uploadBytesMax)
+	}
+	d.encoded, err = encode(d.event)
+	return d, err
+}
+
+// filterItem completes a copy of an event, and returns it as the filter takes it.
+func (c *Collector) filterItem(event *pb.Event, content []Content) (*pb.FilterItem, error) {
+	d, err := c.complete(event)
+	if err != nil {
+		return nil, err
+	}
+
+	item := &pb.FilterItem{Event: d.encoded}
+	for _, given := range content {
+		if len(given.Data) > payloadBytesMax {
+			return nil, fmt.Errorf("%w: content %q has %d bytes, and the limit is %d",
+				ErrInvalidEvent, given.Name, len(given.Data), payloadBytesMax)
+		}
+		item.Content = append(item.Content, &pb.FilterContent{Name: given.Name, Data: given.Data})
+	}
+	return item, nil
+}
+
+// complete fills in a copy of an event. It does not filter.
+func (c *Collector) complete(event *pb.Event) (*draft, error) {
 	if event.GetBody() == nil {
 		return nil, fmt.Errorf("%w: it has no body", ErrInvalidEvent)
 	}
@@ -94,41 +157,32 @@ func (c *Collector) draft(event *pb.Event, content []Content, related ...*pb.Res
 		event.EventId = newEventID()
 	}
 
-	d, contentBytes := &draft{event: event}, 0
-	for _, item := range content {
-		if err := d.attach(item, c.signer, owners(event, related)); err != nil {
-			return nil, fmt.Errorf("%w: content %q %w", ErrInvalidEvent, item.Name, err)
-		}
-		contentBytes += len(item.Data)
-	}
+	encoded, err := encode(event)
+	return &draft{event: event, encoded: encoded}, err
+}
 
-	var err error
-	switch d.encoded, err = proto.Marshal(event); {
+func encode(event *pb.Event) ([]byte, error) {
+	switch encoded, err := proto.Marshal(event); {
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", ErrInvalidEvent, err)
 	case len(event.EventId) != 16:
 		return nil, fmt.Errorf("%w: EventId must have 16 bytes, not %d", ErrInvalidEvent, len(event.EventId))
 	case event.TenantId == "":
 		return nil, fmt.Errorf("%w: set TenantId, or collector.tenant in the profile", ErrInvalidEvent)
-	case len(d.encoded) > eventBytesMax:
+	case len(encoded) > eventBytesMax:
 		return nil, fmt.Errorf("%w: it has %d bytes, and the limit is %d: attach long text as content",
-			ErrInvalidEvent, len(d.encoded), eventBytesMax)
-	case contentBytes > uploadBytesMax:
-		return nil, fmt.Errorf("%w: its content has %d bytes, and the limit is %d",
-			ErrInvalidEvent, contentBytes, uploadBytesMax)
+			ErrInvalidEvent, len(encoded), eventBytesMax)
+	default:
+		return encoded, nil
 	}
-	return d, nil
 }
 
-// draftOutcome returns the event that reports on an intent, in its session.
-func (c *Collector) draftOutcome(intent *pb.Event, outcome *pb.ActionOutcome, content ...Content) (*draft, error) {
-	if outcome.GetStatus() == 0 {
-		return nil, fmt.Errorf("%w: the outcome has no status", ErrInvalidEvent)
-	}
+// outcomeEvent returns the event that reports on an intent, in its session.
+func outcomeEvent(intent *pb.Event, outcome *pb.ActionOutcome) *pb.Event {
 	outcome = proto.CloneOf(outcome)
 	outcome.IntentEventId = intent.EventId
 
-	return c.draft(&pb.Event{
+	return &pb.Event{
 		TenantId:    intent.TenantId,
 		Vantage:     intent.Vantage,
 		Session:     intent.Session,
@@ -136,15 +190,18 @@ func (c *Collector) draftOutcome(intent *pb.Event, outcome *pb.ActionOutcome, co
 		Correlation: intent.Correlation,
 		History:     intent.History,
 		Body:        &pb.Event_ActionOutcome{ActionOutcome: outcome},
-	}, content, intent.GetActionIntent().GetResources()...)
+	}
 }
 
-func (d *draft) attach(content Content, signer signer, owners []string) error {
+// plainOutcome drafts an outcome of the collector's own, which has nothing to filter.
+func (c *Collector) plainOutcome(intent *pb.Event, outcome *pb.ActionOutcome) (*draft, error) {
+	return c.complete(outcomeEvent(intent, outcome))
+}
+
+func (d *draft) attach(content Content, redacted []byte, signer signer, owners []string) error {
 	intent := d.event.GetActionIntent()
 	isArguments := intent != nil && content.Name == argumentsName
 	switch {
-	case len(content.Data) > payloadBytesMax:
-		return fmt.Errorf("has %d bytes, and the limit is %d", len(content.Data), payloadBytesMax)
 	case d.event.GetAttribution().GetInitiator().GetSubject() == "":
 		return errors.New("needs an initiator, or it could never be erased")
 	case len(owners) > ownersMax:
@@ -153,6 +210,7 @@ func (d *draft) attach(content Content, signer signer, owners []string) error {
 		return errors.New("would replace the intent's ActionDigest")
 	}
 
+	// An approval covers the intent, and through this salt the unredacted arguments.
 	salt := randomBytes(32)
 	if isArguments {
 		salt = signer.argumentsSalt(d.event.GetSession().GetSessionId(), content.Data)
@@ -160,20 +218,19 @@ func (d *draft) attach(content Content, signer signer, owners []string) error {
 	commitment := &pb.Commitment{
 		Name:      content.Name,
 		Algorithm: pb.CommitmentAlgorithm_COMMITMENT_ALGORITHM_BLAKE3_KEYED,
-		Digest:    keyedHash(salt, content.Data),
-		SizeBytes: uint64(len(content.Data)),
+		Digest:    keyedHash(salt, redacted),
+		SizeBytes: uint64(len(redacted)),
 		MediaType: content.MediaType,
 	}
 	if len(owners) > 0 {
 		commitment.KeyRef = "owners:" + strings.Join(owners, " ")
 	}
 	if isArguments {
-		intent.ActionDigest = commitment.Digest
+		intent.ActionDigest, d.arguments = commitment.Digest, slices.Clone(content.Data)
 	}
 
 	d.event.Payloads = append(d.event.Payloads, commitment)
-	d.payloads = append(d.payloads,
-		&pb.UploadedPayload{Digest: commitment.Digest, Salt: salt, Content: slices.Clone(content.Data)})
+	d.payloads = append(d.payloads, &pb.UploadedPayload{Digest: commitment.Digest, Salt: salt, Content: redacted})
 	return nil
 }
 

@@ -169,7 +169,25 @@ func (l *lane) signNext(ctx context.Context) (*signedBatch, error) {
 		return l.signNext(ctx)
 	}
 
-	events := eventsOf(records)
+	events, err := l.filter.sign(ctx, eventsOf(records))
+	if err != nil {
+		return nil, err
+	}
+	// The filter may have waited for the ledger.
+	if slices.ContainsFunc(records, l.isAbandoned) {
+		return l.signNext(ctx)
+	}
+
+	// A signed batch is rebuilt from its records, so they must have the bytes that are signed.
+	var changes []journal.Change
+	for i, rest := 0, events; i < len(records); i++ {
+		own := rest[:len(records[i].Events)]
+		if rest = rest[len(own):]; !slices.EqualFunc(own, records[i].Events, bytes.Equal) {
+			records[i].Events = own
+			changes = append(changes, journal.Put(journal.Queue, records[i]))
+		}
+	}
+
 	batch, digest := l.signer.signBatch(*l.next, events)
 	signed, encodeErr := proto.Marshal(batch)
 	state, _, err := l.journal.Lane()
@@ -182,7 +200,7 @@ func (l *lane) signNext(ctx context.Context) (*signedBatch, error) {
 	}
 
 	// A failed write may have reached the disk, so its position is never used again.
-	if err := l.journal.Write("store_signed", journal.SetLane(state)); err != nil {
+	if err := l.journal.Write("store_signed", append(changes, journal.SetLane(state))...); err != nil {
 		l.next = nil
 		return nil, err
 	}

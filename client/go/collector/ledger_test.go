@@ -40,6 +40,7 @@ type fault func(request any, handle func() (any, error)) (any, error)
 
 // fakeLedger checks positions as a node does, and has no proofs. It rejects the annotation "bad".
 type fakeLedger struct {
+	pb.UnimplementedControlServer
 	pb.UnimplementedIngestServer
 	pb.UnimplementedPayloadsServer
 	t       *testing.T
@@ -65,6 +66,7 @@ func startLedger(t *testing.T) *fakeLedger {
 
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))
 	server := grpc.NewServer(grpc.UnaryInterceptor(l.intercept), grpc.WaitForHandlers(true))
+	pb.RegisterControlServer(server, l)
 	pb.RegisterIngestServer(server, l)
 	pb.RegisterPayloadsServer(server, l)
 	go server.Serve(listener)
@@ -168,6 +170,14 @@ func (l *fakeLedger) Append(_ context.Context, request *pb.AppendRequest) (*pb.A
 	_, digest := signer{testKey, "gateway", 0}.signBatch(position{origin, batch.Epoch, batch.Sequence, batch.Previous}, batch.Events)
 	l.head, l.receipts[at] = &pb.LaneHead{Epoch: batch.Epoch, Sequence: batch.Sequence, Digest: digest}, response
 	return response, nil
+}
+
+func (l *fakeLedger) GetRules(context.Context, *pb.GetRulesRequest) (*pb.GetRulesResponse, error) {
+	return &pb.GetRulesResponse{ApplyVersion: 6}, nil
+}
+
+func (l *fakeLedger) GetSessionBinding(context.Context, *pb.GetSessionBindingRequest) (*pb.GetSessionBindingResponse, error) {
+	return &pb.GetSessionBindingResponse{}, nil
 }
 
 func (l *fakeLedger) PutPayloads(_ context.Context, request *pb.PutPayloadsRequest) (*pb.PutPayloadsResponse, error) {

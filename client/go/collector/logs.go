@@ -101,13 +101,21 @@ func inNewestLog[T any](ctx context.Context, l *logs, call func() (*T, error)) (
 	}
 }
 
-// prove waits until one of the collector's entries is under a trusted checkpoint.
-func (l *logs) prove(ctx context.Context, index uint64) (*Proof, error) {
+// prove waits until an entry is under a trusted checkpoint. Unless it is one of the collector's own,
+// exact must have its bytes.
+func (l *logs) prove(ctx context.Context, index uint64, exact []byte) (*Proof, error) {
 	var policy *trust.Policy
 	response, err := inNewestLog(ctx, l, func() (*pb.ProveOwnEntryResponse, error) {
 		policy = l.policy.Load() // Before the call: the log may end while its response travels.
 		ctx := metadata.AppendToOutgoingContext(ctx, "proofline-log", fmt.Sprint(index/trust.LogSpan))
-		return pb.NewAuditClient(l.nodes).ProveOwnEntry(ctx, &pb.ProveOwnEntryRequest{Index: index})
+		audit := pb.NewAuditClient(l.nodes)
+		if exact == nil {
+			return audit.ProveOwnEntry(ctx, &pb.ProveOwnEntryRequest{Index: index})
+		}
+
+		path, err := audit.GetInclusionProof(ctx, &pb.GetInclusionProofRequest{Index: index})
+		proven := &pb.ProvenEntry{Index: index, Entry: exact, LogPath: path.GetLogPath()}
+		return &pb.ProveOwnEntryResponse{Entry: proven, Checkpoint: path.GetCheckpoint()}, err
 	})
 	if err != nil {
 		return nil, err

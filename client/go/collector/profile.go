@@ -31,6 +31,7 @@ type profile struct {
 	TLS            struct{ Roots, Certificate, Key string }
 	Collector      struct{ ID, Key, Tenant, Vantage string }
 
+	path    string
 	dir     string
 	vantage pb.Vantage
 	key     ed25519.PrivateKey
@@ -41,7 +42,7 @@ func readProfile(path string) (*profile, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &profile{dir: filepath.Dir(path)}
+	p := &profile{path: path, dir: filepath.Dir(path)}
 	text, err := p.read(path)
 	if err != nil {
 		return nil, err

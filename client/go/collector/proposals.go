@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
+	"slices"
 	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
@@ -20,6 +20,8 @@ type Decision struct {
 	*Receipt
 	// Approval says how [Collector.AwaitApproval] ended.
 	Approval pb.ApprovalState
+	// Unreadable says why the action is refused although the verdict is ALLOW. It may quote arguments.
+	Unreadable string
 
 	collector  *Collector
 	draft      *draft
@@ -29,7 +31,7 @@ type Decision struct {
 
 // Allowed reports whether the action may run, once. It is false for nil, and for a duplicate.
 func (d *Decision) Allowed() bool {
-	return d != nil && d.hasVerdict(pb.Verdict_VERDICT_ALLOW)
+	return d != nil && d.hasVerdict(pb.Verdict_VERDICT_ALLOW) && d.Unreadable == ""
 }
 
 // NeedsApproval reports whether the ledger has asked a person to approve the action.
@@ -40,33 +42,23 @@ func (d *Decision) NeedsApproval() bool {
 // Propose asks whether the action of an ActionIntent may run. If it is allowed, run it and call
 // [Collector.Report]. After an error it must not run, and may be proposed again.
 //
-// Pass [Arguments]: without them, an action cannot be approved. Tool maps do not apply, so rules see
-// only what the intent states.
+// Pass [Arguments]: the tool maps read them, and without them an action cannot be approved.
 func (c *Collector) Propose(ctx context.Context, intent *pb.Event, content ...Content) (*Decision, error) {
 	if intent.GetActionIntent() == nil {
 		return nil, fmt.Errorf("%w: the body of a proposal must be an ActionIntent", ErrInvalidEvent)
 	}
-	d, err := c.draft(intent, content)
+	ctx, leave := c.enter(ctx)
+	defer leave()
+	d, err := c.draft(ctx, pb.FilterStep_FILTER_STEP_PROPOSE, intent, content, nil)
 	if err != nil {
 		return nil, err
 	}
 
 	// If it is abandoned, its outcome must fit into an event too.
-	if _, err := c.draftOutcome(d.event, &pb.ActionOutcome{Status: pb.OutcomeStatus_OUTCOME_STATUS_UNKNOWN}); err != nil {
+	if _, err := c.plainOutcome(d.event, &pb.ActionOutcome{Status: pb.OutcomeStatus_OUTCOME_STATUS_UNKNOWN}); err != nil {
 		return nil, err
 	}
-
-	if action := intent.GetActionIntent(); !isDescribed(action) && !c.hasWarnedOfMaps.Swap(true) {
-		slog.Warn("proofline: the intent has no resources, amount, risk tier or outline, so the shipped rules "+
-			"cannot judge what it does. Tool maps do not apply to this collector, and rules do not read "+
-			"arguments: fill in those fields, or ask through the relay", "tool", action.GetTool().GetName())
-	}
 	return c.propose(ctx, d)
-}
-
-func isDescribed(intent *pb.ActionIntent) bool {
-	return len(intent.Resources) > 0 || intent.AmountMinor > 0 || intent.RequestedRecords > 0 ||
-		intent.Egress != 0 || intent.GetTool().GetTier() != 0 || intent.Outline != nil
 }
 
 // AwaitApproval waits for a person's answer for as long as ctx lasts. If they approve, it proposes
@@ -105,12 +97,14 @@ func (c *Collector) AwaitApproval(ctx context.Context, held *Decision) (*Decisio
 
 	event := proto.CloneOf(held.draft.event)
 	event.EventId, event.ObservedUnixNs, event.Deduplicate = nil, 0, false
-	repeat, err := c.draft(event, nil)
+	repeat, err := c.complete(event)
 	if err != nil {
 		return nil, err
 	}
-	repeat.payloads = held.draft.payloads
+	repeat.payloads, repeat.arguments, repeat.unreadable = held.draft.payloads, held.draft.arguments, held.draft.unreadable
 
+	ctx, leave := c.enter(ctx)
+	defer leave()
 	decision, err := c.propose(ctx, repeat)
 	if err == nil {
 		decision.Approval = state
@@ -126,7 +120,14 @@ func (c *Collector) Report(
 	if decision == nil || decision.collector != c {
 		return nil, fmt.Errorf("%w: the decision is not one of this collector", ErrInvalidEvent)
 	}
-	d, err := c.draftOutcome(decision.draft.event, outcome, content...)
+	if outcome.GetStatus() == 0 {
+		return nil, fmt.Errorf("%w: the outcome has no status", ErrInvalidEvent)
+	}
+
+	ctx, leave := c.enter(ctx)
+	defer leave()
+	event := outcomeEvent(decision.draft.event, outcome)
+	d, err := c.draft(ctx, pb.FilterStep_FILTER_STEP_RECORD, event, content, decision.draft)
 	if err != nil {
 		return nil, err
 	}
@@ -135,8 +136,6 @@ func (c *Collector) Report(
 	}
 
 	// One write queues the outcome and closes the intent, so that it gets exactly one.
-	ctx, leave := c.enter(ctx)
-	defer leave()
 	receipt, err := first(c.submit(ctx, c.newRecord(d), d.payloads, journal.Delete(journal.Intents, decision.recordID)))
 
 	decision.isReported.Store(errors.Is(err, ErrPending) || receipt != nil && receipt.rejection() == nil)
@@ -144,8 +143,6 @@ func (c *Collector) Report(
 }
 
 func (c *Collector) propose(ctx context.Context, d *draft) (*Decision, error) {
-	ctx, leave := c.enter(ctx)
-	defer leave()
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -154,7 +151,12 @@ func (c *Collector) propose(ctx context.Context, d *draft) (*Decision, error) {
 	record.IsProposal = true
 	receipt, err := first(c.submit(ctx, record, d.payloads))
 
-	if receipt != nil && receipt.hasVerdict(pb.Verdict_VERDICT_ALLOW) {
+	// Rules that do not know the tag of an unreadable call let it through.
+	var unreadable string
+	isAllowed := receipt != nil && receipt.hasVerdict(pb.Verdict_VERDICT_ALLOW)
+	if isAllowed && err == nil && d.unreadable != "" && !slices.ContainsFunc(receipt.Response.Findings, isApproval) {
+		unreadable, err = d.unreadable, c.refuse(ctx, d, record.ID)
+	} else if isAllowed {
 		// A crash before this write leaves CANCELLED, and one after it UNKNOWN.
 		if err == nil {
 			permitted := journal.Record{ID: record.ID, Events: record.Events, IsPermitted: true}
@@ -167,7 +169,23 @@ func (c *Collector) propose(ctx context.Context, d *draft) (*Decision, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Decision{Receipt: receipt, collector: c, draft: d, recordID: record.ID, isReported: new(atomic.Bool)}, nil
+	return &Decision{
+		Receipt: receipt, Unreadable: unreadable, collector: c, draft: d, recordID: record.ID, isReported: new(atomic.Bool),
+	}, nil
+}
+
+// refuse records that an allowed action does not run.
+func (c *Collector) refuse(ctx context.Context, intent *draft, recordID uint64) error {
+	denied := &pb.ActionOutcome{Status: pb.OutcomeStatus_OUTCOME_STATUS_DENIED, ErrorType: "unreadable"}
+	d, err := c.plainOutcome(intent.event, denied)
+	if err == nil {
+		_, err = c.submit(ctx, c.newRecord(d), nil, journal.Delete(journal.Intents, recordID))
+	}
+	return err
+}
+
+func isApproval(finding *pb.Finding) bool {
+	return finding.Kind == pb.FindingKind_FINDING_KIND_APPROVED
 }
 
 func (c *Collector) abandonIntents() error {

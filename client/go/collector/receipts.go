@@ -103,16 +103,5 @@ func (r *Receipt) checkFirst(recorded *pb.RecordedEvent) error {
 	if err != nil || !hasID || !own.Deduplicate || recorded.GetAt().GetCollectorId() != r.at.CollectorId {
 		return fmt.Errorf("%w: the event is no duplicate of entry %d", ErrProofWrong, r.Index)
 	}
-
-	// Time and salts differ between attempts.
-	for _, event := range []*pb.Event{first, own} {
-		event.ObservedUnixNs = 0
-		for _, commitment := range event.Payloads {
-			commitment.Digest = nil
-		}
-	}
-	if !proto.Equal(first, own) {
-		return fmt.Errorf("%w: entry %d is a different event with the id %x", ErrEventIDReused, r.Index, own.EventId)
-	}
 	return nil
 }

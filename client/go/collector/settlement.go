@@ -59,7 +59,7 @@ func (s *settlement) abandon(intent journal.Record) {
 	}
 
 	events, decodeErr := decodeEvents(intent)
-	outcome, err := s.draftOutcome(events[0], &pb.ActionOutcome{Status: status})
+	outcome, err := s.plainOutcome(events[0], &pb.ActionOutcome{Status: status})
 	if s.err = errors.Join(s.err, decodeErr, err); s.err == nil {
 		queued := journal.Record{ID: intent.ID, Events: [][]byte{outcome.encoded}}
 		s.changes = append(s.changes, journal.Delete(journal.Intents, intent.ID), journal.Put(journal.Queue, queued))

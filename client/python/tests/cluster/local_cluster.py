@@ -18,6 +18,10 @@ def program(name):
     return Path(os.environ["PROOFLINE_PROGRAMS"], name)
 
 
+# Collectors start it, also those in other processes.
+os.environ["PROOFLINE_GUARD"] = str(program("proofline-guard"))
+
+
 def run(name, *arguments, cwd=None):
     command = [program(name), *map(str, arguments)]
     done = subprocess.run(

@@ -1,7 +1,16 @@
+import os
+from pathlib import Path
+
 import pytest
 from fake_ledger import FakeLedger
 
 from proofline.collector import Collector
+
+
+@pytest.fixture(autouse=True)
+def guard(monkeypatch):
+    program = Path(os.environ["PROOFLINE_PROGRAMS"], "proofline-guard")
+    monkeypatch.setenv("PROOFLINE_GUARD", str(program))
 
 
 @pytest.fixture

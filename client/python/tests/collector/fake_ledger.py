@@ -111,6 +111,9 @@ class FakeLedger(grpc.GenericRpcHandler):
         self.rejection = 0
         self.signers = [LOG_KEY, NODE_KEY]
         self.logs = []
+        self.rules = api.GetRulesResponse()
+        self.bindings = {}
+        """By session id."""
         self.hooks = {}
         """By method: a function of the request and the normal handler."""
 
@@ -217,6 +220,19 @@ class FakeLedger(grpc.GenericRpcHandler):
 
     def GetCollectorHead(self, _request):
         return api.GetCollectorHeadResponse(apply_version=self.apply_version)
+
+    def GetRules(self, _request):
+        self.rules.apply_version = self.apply_version
+        return self.rules
+
+    def GetInclusionProof(self, request):
+        proof = prove(self.cores, request.index, self.signers)
+        return api.GetInclusionProofResponse(
+            log_path=proof.entry.log_path, checkpoint=proof.checkpoint
+        )
+
+    def GetSessionBinding(self, request):
+        return self.bindings.get(request.session_id, api.GetSessionBindingResponse())
 
     def ListLogs(self, _request):
         return api.ListLogsResponse(logs=self.logs)

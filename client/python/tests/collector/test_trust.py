@@ -152,16 +152,6 @@ def test_unknown_verdict_does_not_allow(ledger, collector):
     assert not decision
 
 
-def test_undescribed_proposal_warns_once(collector, caplog):
-    collector.propose(SESSION.event(pb.ActionIntent(amount_minor=5)))
-    assert caplog.messages == []
-
-    collector.propose(INTENT, '{"command": "rm -rf /"}')
-    collector.propose(INTENT)
-    [warning] = caplog.messages
-    assert "Tool maps do not apply" in warning
-
-
 def test_unverifiable_permission_is_cancelled(ledger, collector):
     ledger.signers = [LOG_KEY]
     with pytest.raises(ProofWrong):

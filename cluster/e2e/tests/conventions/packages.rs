@@ -103,8 +103,15 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ),
     (
         "proofline-connect",
-        &["proofline-http", "proofline-oidc", "proofline-proto"],
-        &[],
+        &[
+            "proofline-filter",
+            "proofline-http",
+            "proofline-oidc",
+            "proofline-privacy",
+            "proofline-proto",
+            "proofline-tools",
+        ],
+        &["proofline-format"],
     ),
     (
         "proofline-oidc",

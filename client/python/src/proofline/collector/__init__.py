@@ -1,7 +1,6 @@
 """A collector: signs events, and appends them to a Proofline ledger over gRPC.
 
-It has NO PRIVACY FILTER. Every field of an event enters the permanent log as given, and
-content is stored without redaction. The relay has a filter.
+It needs the program `proofline-guard`, which runs the privacy filter and the tool maps.
 """
 
 try:

@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-import logging
 import math
 import os
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from urllib.parse import quote
 
-from proofline.v1 import api_pb2, event_pb2
+from proofline.v1 import api_pb2, entry_pb2, event_pb2
 from proofline.v1.event_pb2 import ActionOutcome, Event
+from proofline.v1.filter_pb2 import FilterItem
 
 from . import _events, _watch
 from ._errors import (
     CollectorError,
     ConfigError,
+    EventIdReused,
     InvalidEvent,
     Pending,
     Refused,
@@ -25,6 +27,7 @@ from ._errors import (
     Unavailable,
 )
 from ._events import ARGUMENTS, RESULT, Content, Draft
+from ._filter import Filter
 from ._journal import Failure, Journal, OpenIntent
 from ._lane import Lane, NotAppended
 from ._logs import Logs
@@ -38,8 +41,6 @@ from ._uploads import Uploader
 _LANES_MAX = 64
 _DEDUPLICATION_VERSION = 4
 
-_log = logging.getLogger("proofline.collector")
-
 
 @dataclass(frozen=True)
 class Decision:
@@ -49,11 +50,13 @@ class Decision:
     _draft: Draft = field(repr=False)
     approval: api_pb2.ApprovalState = api_pb2.APPROVAL_STATE_UNSPECIFIED
     """The state of the approval request when the wait for it ended."""
+    unreadable: str = ""
+    """Why the action is refused despite a verdict of ALLOW. It may quote arguments."""
 
     @property
     def allowed(self) -> bool:
         """Whether the action may run, once. Never true for a duplicate."""
-        return self.receipt.verdict == event_pb2.VERDICT_ALLOW
+        return self.receipt.verdict == event_pb2.VERDICT_ALLOW and not self.unreadable
 
     @property
     def needs_approval(self) -> bool:
@@ -64,9 +67,9 @@ class Decision:
 
 
 class Collector:
-    """Appends events to one lane of a ledger. It has NO PRIVACY FILTER.
+    """Appends events to one lane of a ledger.
 
-    Tool maps do not apply: rules see only what each intent states.
+    Events and content pass the privacy filter, and the tool maps read each call.
 
     Threads may share it, and take turns. Each process needs a lane of its own. The
     first call connects, and delivers what an earlier process left in the journal.
@@ -81,7 +84,7 @@ class Collector:
         timeout_s: float = 30.0,
         verify: bool = True,
     ) -> None:
-        """Reads a profile, and locks the lane's journal.
+        """Reads a profile, locks the lane's journal, and starts `proofline-guard`.
 
         Args:
             profile: The file that `proofline access join answer` wrote.
@@ -96,8 +99,6 @@ class Collector:
             raise ConfigError(f"timeout_s must be positive and finite, not {timeout_s}")
         self._timeout_s = timeout_s
         self._verifies = verify
-        self._can_deduplicate = False
-        self._has_warned_of_maps = False
 
         self._profile = read_profile(Path(profile).absolute())
         collector_id = self._profile.collector_id
@@ -105,12 +106,20 @@ class Collector:
         self._logs = Logs(self._profile)
         self._nodes = Nodes(self._profile, self._logs.newest)
 
-        directory = Path(journals or self._profile.path.parent / "journals")
+        directory = Path(journals or self._profile.path.parent / "journals").absolute()
         self._journal = Journal(
             directory / f"{quote(collector_id, safe='')}-{lane}.sqlite3",
             owner=f"lane {lane} of {collector_id} at {self._profile.origin}",
         )
-        self._lane = Lane(self._journal, self._signer, self._nodes, self._logs)
+        try:
+            self._filter = Filter(self._profile, directory, self._nodes, self._logs)
+        except BaseException:
+            self._journal.close()
+            raise
+
+        self._lane = Lane(
+            self._journal, self._signer, self._nodes, self._logs, self._filter
+        )
         self._uploader = Uploader(self._journal, self._nodes, collector_id)
         self._abandon_intents()
 
@@ -123,7 +132,9 @@ class Collector:
         you append it, unless `deduplicate` is false.
         """
         deadline = Deadline(self._timeout_s)
-        draft = self._draft(event, content or {}, deduplicate=deduplicate)
+        item = self._item(event, content or {}, deduplicate=deduplicate)
+        [filtered] = self._filter.record([item], deadline)
+        draft = _events.make_draft(filtered, content or {}, self._signer)
         return self._append([draft], deadline)[0]
 
     def append_batch(
@@ -133,16 +144,20 @@ class Collector:
         deduplicate: bool = True,
     ) -> list[Receipt]:
         """Appends up to 4,096 events as consecutive entries, like `append`."""
-        drafts = []
-        for offset, item in enumerate(events):
-            event, content = item if isinstance(item, tuple) else (item, {})
-            try:
-                drafts.append(self._draft(event, content, deduplicate=deduplicate))
-            except InvalidEvent as error:
-                raise InvalidEvent(f"events[{offset}]: {error}") from None
+        deadline = Deadline(self._timeout_s)
+        pairs = [item if isinstance(item, tuple) else (item, {}) for item in events]
+        items, drafts = [], []
+        for offset, (event, content) in enumerate(pairs):
+            with _naming(offset):
+                items.append(self._item(event, content, deduplicate=deduplicate))
+        for offset, filtered in enumerate(self._filter.record(items, deadline)):
+            with _naming(offset):
+                drafts.append(
+                    _events.make_draft(filtered, pairs[offset][1], self._signer)
+                )
 
         _events.check_batch(drafts)
-        return self._append(drafts, Deadline(self._timeout_s))
+        return self._append(drafts, deadline)
 
     def propose(
         self,
@@ -154,20 +169,23 @@ class Collector:
     ) -> Decision:
         """Asks whether an action may run. If it is allowed, run it and `report`.
 
-        An approval covers exactly these `arguments`, which are stored as content. If
-        the action needs one, this waits for it for up to `wait_s`.
+        The tool maps read `arguments` as JSON. They are stored as content, and an
+        approval covers exactly them. This waits for one for up to `wait_s`.
         """
         content = {} if arguments is None else {ARGUMENTS: arguments}
-        draft = self._draft(intent, content, deduplicate=deduplicate)
-        if not draft.event.HasField("action_intent"):
+        item = self._item(intent, content, deduplicate=deduplicate)
+        if not intent.HasField("action_intent"):
             raise InvalidEvent("the body of a proposal must be an ActionIntent")
+
+        deadline = Deadline(self._timeout_s)
+        filtered = self._filter.propose(item, deadline)
+        draft = _events.make_draft(filtered, content, self._signer)
 
         # If it is abandoned, its outcome must fit into an event too.
         unknown = ActionOutcome(status=event_pb2.OUTCOME_STATUS_UNKNOWN)
-        _events.outcome_draft(draft.event, unknown, {}, self._signer)
+        _events.check_limits(_events.outcome_event(draft.event, unknown))
 
-        self._warn_if_undescribed(draft.event.action_intent)
-        decision = self._propose(draft)
+        decision = self._propose(draft, deadline)
         if decision.needs_approval and wait_s > 0:
             return self.wait_for_approval(decision, wait_s)
         return decision
@@ -185,7 +203,8 @@ class Collector:
             self._timeout_s,
         )
         if state == api_pb2.APPROVAL_STATE_GRANTED:
-            decision = self._propose(_events.repeat_intent(decision._draft))
+            repeat = _events.repeat_intent(decision._draft)
+            decision = self._propose(repeat, Deadline(self._timeout_s))
         return replace(decision, approval=state)
 
     def report(
@@ -201,10 +220,19 @@ class Collector:
             raise InvalidEvent("the outcome has no status")
 
         content = {} if result is None else {RESULT: result}
-        intent = decision.receipt
-        draft = _events.outcome_draft(intent.event, outcome, content, self._signer)
-        resolves = intent.index if decision.allowed else None
-        return self._append([draft], Deadline(self._timeout_s), resolves)[0]
+        intent = decision._draft
+        item = _events.filter_item(
+            _events.outcome_event(intent.event, outcome), content
+        )
+        item.intent = intent.event.SerializeToString()
+        if intent.arguments is not None:
+            item.arguments = _events.as_bytes(intent.arguments)
+
+        deadline = Deadline(self._timeout_s)
+        [filtered] = self._filter.record([item], deadline)
+        draft = _events.make_draft(filtered, content, self._signer, intent.event)
+        resolves = decision.receipt.index if decision.allowed else None
+        return self._append([draft], deadline, resolves)[0]
 
     def verify(self, receipt: Receipt) -> Receipt:
         """Returns the receipt with its proof, as calls do unless `verify` is false."""
@@ -214,6 +242,13 @@ class Collector:
         """Returns the entry of each deduplicated event, or None. It is not verified."""
         deadline = Deadline(self._timeout_s)
         self._require_deduplication(deadline)
+
+        # The log may have the session under a pseudonym.
+        named = Event(
+            tenant_id=self._profile.tenant, session={"session_id": session_id}
+        )
+        [spelled] = self._filter.sign([named.SerializeToString()], deadline)
+        session_id = Event.FromString(spelled).session.session_id
 
         request = api_pb2.FindEventsRequest(collector_id=self._profile.collector_id)
         for event_id in event_ids:
@@ -278,12 +313,12 @@ class Collector:
         else:
             self.close()
 
-    def _draft(self, event: Event, content: Content, *, deduplicate: bool) -> Draft:
+    def _item(self, event: Event, content: Content, *, deduplicate: bool) -> FilterItem:
         event = _events.copy_event(event)
         event.tenant_id = event.tenant_id or self._profile.tenant
         event.vantage = event.vantage or self._profile.vantage
         event.deduplicate = deduplicate and bool(event.event_id)
-        return _events.make_draft(event, content, self._signer)
+        return _events.filter_item(_events.complete(event), content)
 
     def _append(
         self, drafts: Sequence[Draft], deadline: Deadline, resolves: int | None = None
@@ -301,27 +336,7 @@ class Collector:
 
         return self._complete(drafts, receipts, deadline)
 
-    def _warn_if_undescribed(self, intent: event_pb2.ActionIntent) -> None:
-        is_described = (
-            intent.resources
-            or intent.amount_minor
-            or intent.requested_records
-            or intent.egress
-            or intent.tool.tier
-            or intent.HasField("outline")
-        )
-        if not is_described and not self._has_warned_of_maps:
-            self._has_warned_of_maps = True
-            _log.warning(
-                "the intent for the tool %r has no resources, amount, risk tier or "
-                "outline, so the shipped rules cannot judge what it does. Tool maps do "
-                "not apply to this collector, and rules do not read arguments: fill in "
-                "those fields, or ask through the relay",
-                intent.tool.name,
-            )
-
-    def _propose(self, draft: Draft) -> Decision:
-        deadline = Deadline(self._timeout_s)
+    def _propose(self, draft: Draft, deadline: Deadline) -> Decision:
         if draft.event.deduplicate:
             self._require_deduplication(deadline)
 
@@ -334,6 +349,20 @@ class Collector:
             if is_allowed:
                 self._lane.abandon(OpenIntent(receipt.index, receipt.event, False))
             raise
+
+        # Rules that do not know the tag of an unreadable call let it through.
+        kinds = [finding.kind for finding in receipt.response.findings]
+        if (
+            is_allowed
+            and draft.unreadable
+            and entry_pb2.FINDING_KIND_APPROVED not in kinds
+        ):
+            denied = ActionOutcome(
+                status=event_pb2.OUTCOME_STATUS_DENIED, error_type="unreadable"
+            )
+            outcome = Draft(_events.outcome_event(draft.event, denied))
+            self._append([outcome], deadline, receipt.index)
+            return Decision(receipt, draft, unreadable=draft.unreadable)
 
         # A crash before this write leaves CANCELLED, and one after it UNKNOWN.
         if is_allowed:
@@ -371,10 +400,17 @@ class Collector:
     def _verify(self, receipt: Receipt, deadline: Deadline) -> Receipt:
         proof = self._logs.prove(self._nodes, receipt.index, deadline)
         check_entry(receipt, proof.core)
+
+        first, repeat = proof.core.event.event, receipt.signed_event
+        if receipt.duplicate and not self._filter.is_repeat(first, repeat, deadline):
+            raise EventIdReused(
+                f"entry {receipt.index} is a different event with the id "
+                f"{receipt.event.event_id.hex()}: give this one an id of its own"
+            )
         return replace(receipt, proof=proof)
 
     def _require_deduplication(self, deadline: Deadline) -> None:
-        if self._can_deduplicate:
+        if self._filter.apply_version >= _DEDUPLICATION_VERSION:
             return
 
         request = api_pb2.GetCollectorHeadRequest(
@@ -391,7 +427,7 @@ class Collector:
                 "deduplication by event id needs the upgrade to apply version "
                 f"{_DEDUPLICATION_VERSION}. Until then, pass deduplicate=False"
             )
-        self._can_deduplicate = True
+        self._filter.apply_version = head.apply_version
 
     def _abandon_intents(self) -> None:
         for intent in self._journal.open_intents():
@@ -399,7 +435,16 @@ class Collector:
 
     def _disconnect(self) -> None:
         self._nodes.close()
+        self._filter.close()
         self._journal.close()
+
+
+@contextmanager
+def _naming(offset: int) -> Iterator[None]:
+    try:
+        yield
+    except InvalidEvent as error:
+        raise InvalidEvent(f"events[{offset}]: {error}") from None
 
 
 def _pending(subject: str, cause: CollectorError) -> Pending:

@@ -15,7 +15,7 @@ class CollectorError(Exception):
 
 
 class ConfigError(CollectorError):
-    """The profile, key or policy is unusable, or the ledger needs an upgrade."""
+    """The profile, a key, the policy or the filter fails, or the ledger is too old."""
 
 
 class JournalError(CollectorError):

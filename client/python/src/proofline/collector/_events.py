@@ -6,7 +6,7 @@ import os
 import re
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Union
 
 from blake3 import blake3
@@ -14,6 +14,7 @@ from google.protobuf.message import Message
 
 from proofline.v1 import event_pb2
 from proofline.v1.event_pb2 import ActionOutcome, Event
+from proofline.v1.filter_pb2 import FilterContent, FilterItem
 
 from ._errors import InvalidEvent
 from ._signing import Signer
@@ -48,7 +49,7 @@ class Session:
     id: str
     agent: str
     subject: str
-    """The person's opaque id at `issuer`. It is permanent: never a name or address."""
+    """The person's id at `issuer`. It is permanent, and only an address is hidden."""
     issuer: str = ""
 
     def event(self, body: Message, *, event_id: bytes = b"") -> Event:
@@ -84,17 +85,45 @@ class Draft:
 
     event: Event
     payloads: Sequence[Payload] = ()
+    arguments: str | bytes | None = field(default=None, repr=False)
+    """Of an intent, unredacted: the tool maps need them for its outcome."""
+    unreadable: str = ""
+    """What the tool maps cannot read in them."""
 
 
-def make_draft(event: Event, content: Content, signer: Signer) -> Draft:
-    """Fills in an event's id and time, and its commitments. Changes `event`."""
+def complete(event: Event) -> Event:
+    """Fills in an event's id and time. Changes `event`."""
     event.event_id = event.event_id or new_event_id()
     event.observed_unix_ns = event.observed_unix_ns or time.time_ns()
     _check_required(event)
+    return event
 
-    payloads = [_commit(event, name, value, signer) for name, value in content.items()]
-    _check_limits(event)
-    return Draft(event, payloads)
+
+def filter_item(event: Event, content: Content) -> FilterItem:
+    """Returns a complete event and its content, as the filter takes them."""
+    item = FilterItem(event=event.SerializeToString())
+    for name, value in content.items():
+        item.content.add(data=_check_content(event, name, value), name=name)
+    return item
+
+
+def make_draft(
+    filtered: FilterItem, content: Content, signer: Signer, *related: Event
+) -> Draft:
+    """Commits a filtered event to what the filter has left of `content`.
+
+    Whoever owns what the related events name also owns the content.
+    """
+    event = Event.FromString(filtered.event)
+    payloads = []
+    for redacted in filtered.content:
+        key_ref = _owners_ref(event, *related)
+        payloads.append(
+            _commit(event, redacted, content[redacted.name], key_ref, signer)
+        )
+
+    check_limits(event)
+    return Draft(event, payloads, content.get(ARGUMENTS), filtered.unreadable)
 
 
 def check_batch(drafts: Sequence[Draft]) -> None:
@@ -128,12 +157,10 @@ def repeat_intent(draft: Draft) -> Draft:
     event.event_id = new_event_id()
     event.observed_unix_ns = time.time_ns()
     event.deduplicate = False
-    return Draft(event, draft.payloads)
+    return replace(draft, event=event)
 
 
-def outcome_draft(
-    intent: Event, outcome: ActionOutcome, content: Content, signer: Signer
-) -> Draft:
+def outcome_event(intent: Event, outcome: ActionOutcome) -> Event:
     """Returns the event that reports on an intent, in its session."""
     event = copy_event(intent)
     event.action_outcome.CopyFrom(outcome)
@@ -148,23 +175,11 @@ def outcome_draft(
     ):
         event.ClearField(name)
     event.deduplicate = False
-
-    # Whoever owns what the intent names also owns the result.
-    draft = make_draft(event, content, signer)
-    for commitment in event.payloads:
-        commitment.key_ref = _owners_ref(intent, event)
-    _check_limits(event)
-    return draft
+    return complete(event)
 
 
-def is_same_event(first: Event, second: Event) -> bool:
-    """Compares events apart from what differs between attempts: time and salts."""
-    first, second = copy_event(first), copy_event(second)
-    for event in (first, second):
-        event.observed_unix_ns = 0
-        for commitment in event.payloads:
-            commitment.digest = b""
-    return first == second
+def as_bytes(value: str | bytes) -> bytes:
+    return value.encode() if isinstance(value, str) else value
 
 
 def new_event_id() -> bytes:
@@ -175,7 +190,7 @@ def new_event_id() -> bytes:
     return bytes(uuid)
 
 
-def _commit(event: Event, name: str, value: str | bytes, signer: Signer) -> Payload:
+def _check_content(event: Event, name: str, value: str | bytes) -> bytes:
     label = f"content {name!r}"
     content = value if isinstance(value, bytes) else _encode(label, value)
     _encode(f"the name of {label}", name)
@@ -188,28 +203,37 @@ def _commit(event: Event, name: str, value: str | bytes, signer: Signer) -> Payl
         raise InvalidEvent(
             f"{label} needs attribution.initiator, or it could never be erased"
         )
+    if name == ARGUMENTS and event.action_intent.action_digest:
+        raise InvalidEvent(f"give {label} or action_intent.action_digest, not both")
+    return content
 
-    is_arguments = name == ARGUMENTS and event.HasField("action_intent")
+
+def _commit(
+    event: Event,
+    redacted: FilterContent,
+    given: str | bytes,
+    key_ref: str,
+    signer: Signer,
+) -> Payload:
+    is_arguments = redacted.name == ARGUMENTS and event.HasField("action_intent")
     salt = os.urandom(32)
     if is_arguments:
-        salt = signer.arguments_salt(event.session.session_id, content)
-    digest = blake3(content, key=salt).digest()
+        salt = signer.arguments_salt(event.session.session_id, as_bytes(given))
+    digest = blake3(redacted.data, key=salt).digest()
 
-    # An approval covers the intent, and through this digest its arguments.
+    # An approval covers the intent, and through this salt the unredacted arguments.
     if is_arguments:
-        if event.action_intent.action_digest:
-            raise InvalidEvent(f"give {label} or action_intent.action_digest, not both")
         event.action_intent.action_digest = digest
 
     event.payloads.add(
-        name=name,
+        name=redacted.name,
         algorithm=event_pb2.COMMITMENT_ALGORITHM_BLAKE3_KEYED,
         digest=digest,
-        size_bytes=len(content),
-        media_type="text/plain" if isinstance(value, str) else "",
-        key_ref=_owners_ref(event),
+        size_bytes=len(redacted.data),
+        media_type="text/plain" if isinstance(given, str) else "",
+        key_ref=key_ref,
     )
-    return Payload(digest, salt, content)
+    return Payload(digest, salt, redacted.data)
 
 
 def _owners_ref(*events: Event) -> str:
@@ -270,7 +294,7 @@ def _check_required(event: Event) -> None:
             )
 
 
-def _check_limits(event: Event) -> None:
+def check_limits(event: Event) -> None:
     sizes = dict(_field_sizes(event, ""))
     size = event.ByteSize()
     if size > EVENT_BYTES_MAX:
@@ -279,11 +303,6 @@ def _check_limits(event: Event) -> None:
             f"the event has {size:,} bytes, and the limit is {EVENT_BYTES_MAX:,}. Its "
             f"largest field is {largest}, with {sizes[largest]:,}: attach it as content"
         )
-
-    known = copy_event(event)
-    known.DiscardUnknownFields()
-    if known.ByteSize() != size:
-        raise InvalidEvent("the event has fields that this package does not know")
 
 
 def _field_sizes(value: Any, path: str) -> Iterator[tuple[str, int]]:

@@ -26,7 +26,8 @@ from proofline.v1.event_pb2 import (
 
 from ._checkpoint import LOG_SPAN
 from ._errors import ProofWrong, Refused, Unavailable
-from ._events import outcome_draft
+from ._events import Draft, outcome_event
+from ._filter import Filter
 from ._journal import Journal, OpenIntent, QueuedBatch
 from ._logs import Logs
 from ._nodes import Deadline, Nodes
@@ -72,12 +73,13 @@ class Lane:
     """Thread-safe: calls take turns."""
 
     def __init__(
-        self, journal: Journal, signer: Signer, nodes: Nodes, logs: Logs
+        self, journal: Journal, signer: Signer, nodes: Nodes, logs: Logs, filter: Filter
     ) -> None:
         self._journal = journal
         self._signer = signer
         self._nodes = nodes
         self._logs = logs
+        self._filter = filter
         self._lock = threading.Lock()
 
         self._next: Position | None = None
@@ -111,8 +113,7 @@ class Lane:
         status = (
             OUTCOME_STATUS_UNKNOWN if intent.is_permitted else OUTCOME_STATUS_CANCELLED
         )
-        outcome = ActionOutcome(status=status)
-        draft = outcome_draft(intent.event, outcome, {}, self._signer)
+        draft = Draft(outcome_event(intent.event, ActionOutcome(status=status)))
         self._journal.release(self._journal.enqueue([draft], resolves=intent.index))
 
     def _deliver_own(self, queued: QueuedBatch, deadline: Deadline) -> list[Receipt]:
@@ -199,11 +200,12 @@ class Lane:
                 )
 
     def _sign(self, queued: QueuedBatch, deadline: Deadline) -> SignedBatch:
+        events = self._filter.sign(queued.events, deadline)
         position = self._open(deadline)
 
         # If the write fails or is interrupted, the position is never used again.
         self._next = None
-        signed = self._signer.sign_batch(position, queued.events)
+        signed = self._signer.sign_batch(position, events)
         self._journal.store_signed(queued.id, signed)
         self._next = replace(
             position, sequence=position.sequence + 1, previous=signed.digest

@@ -9,6 +9,7 @@ from __future__ import annotations
 import threading
 
 from proofline.v1 import api_pb2
+from proofline.v1.entry_pb2 import ProvenEntry
 
 from ._checkpoint import LOG_KEY, LOG_SPAN, Checkpoint, Key, split_origin
 from ._errors import ConfigError, ProofUndecided, ProofWrong, Refused
@@ -62,20 +63,18 @@ class Logs:
             nodes.fail_over()
         raise problem
 
-    def prove(self, nodes: Nodes, index: int, deadline: Deadline) -> Proof:
-        """Waits until one of the collector's entries is under a trusted checkpoint."""
-        request = api_pb2.ProveOwnEntryRequest(index=index)
+    def prove(
+        self, nodes: Nodes, index: int, deadline: Deadline, entry: bytes = b""
+    ) -> Proof:
+        """Waits until an entry is under a trusted checkpoint.
+
+        Unless it is one of the collector's own, `entry` must have its bytes.
+        """
         for _ in range(_PROOF_ATTEMPTS_MAX):
             # Taken before the call: another thread may follow a successor meanwhile.
             origin, policy = self.origin, self._policy
             try:
-                response = nodes.call(
-                    "Audit/ProveOwnEntry",
-                    request,
-                    api_pb2.ProveOwnEntryResponse,
-                    deadline,
-                    log=index // LOG_SPAN,
-                )
+                response = _fetch_proof(nodes, index, entry, deadline)
             except Refused as refusal:
                 if refusal.reason == "UNIMPLEMENTED":
                     raise ConfigError(
@@ -126,6 +125,28 @@ class Logs:
         if policy.newest_origin(self._profile.origin) is None:
             raise ConfigError(f"{path} has no log key for {self._profile.origin}")
         return policy
+
+
+def _fetch_proof(
+    nodes: Nodes, index: int, entry: bytes, deadline: Deadline
+) -> api_pb2.ProveOwnEntryResponse:
+    log = index // LOG_SPAN
+    if not entry:
+        own = api_pb2.ProveOwnEntryRequest(index=index)
+        return nodes.call(
+            "Audit/ProveOwnEntry", own, api_pb2.ProveOwnEntryResponse, deadline, log
+        )
+
+    request = api_pb2.GetInclusionProofRequest(index=index)
+    path = nodes.call(
+        "Audit/GetInclusionProof",
+        request,
+        api_pb2.GetInclusionProofResponse,
+        deadline,
+        log,
+    )
+    proven = ProvenEntry(index=index, entry=entry, log_path=path.log_path)
+    return api_pb2.ProveOwnEntryResponse(entry=proven, checkpoint=path.checkpoint)
 
 
 def follow_end(policy: Policy, summary: api_pb2.LogSummary) -> Policy:

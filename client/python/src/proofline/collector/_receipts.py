@@ -7,8 +7,7 @@ from proofline.v1.api_pb2 import AppendResponse, EventReceipt
 from proofline.v1.entry_pb2 import Batch, BatchPosition, EntryCore
 from proofline.v1.event_pb2 import Event
 
-from ._errors import EventIdReused, ProofWrong
-from ._events import is_same_event
+from ._errors import ProofWrong
 from ._results import Receipt
 from ._signing import event_leaf
 
@@ -74,9 +73,3 @@ def _check_first_event(receipt: Receipt, core: EntryCore) -> None:
     )
     if not (is_own and has_id and event.deduplicate):
         raise ProofWrong(f"the event is no duplicate of entry {receipt.index}")
-
-    if not is_same_event(first, event):
-        raise EventIdReused(
-            f"entry {receipt.index} is a different event with the id "
-            f"{event.event_id.hex()}: give this one an id of its own"
-        )

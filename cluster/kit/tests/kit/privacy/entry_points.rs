@@ -284,3 +284,47 @@ fn reimported_session_keeps_its_pseudonym() {
         2
     );
 }
+
+fn call_of_agent(session: &str, agent: &str) -> Value {
+    let mut call = call(session, "00u1", "ls");
+    call["attribution"]["agent"] = json!({ "agent_id": agent, "name": agent });
+    call
+}
+
+const RESPONDER: &str = "--reason test --signer rita=keys/rita.key.pem";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn agent_is_registered_and_contained_by_its_address() {
+    let ledger = Ledger::start();
+    ledger.append(&call_of_agent("first", DANA), "");
+    ledger.sh(&format!(
+        "proofline access keys tenant --rotate
+         proofline agent register {DANA} --business-owner a --technical-owner b --revocation-path c $alice
+         proofline contain agent {DANA} {RESPONDER}"
+    ));
+
+    assert_eq!(
+        ledger.append(&call_of_agent("second", DANA), "")["verdict"],
+        "deny"
+    );
+    assert_eq!(
+        ledger.json("agent list")["agents"]
+            .as_array()
+            .unwrap()
+            .len(),
+        1
+    );
+    assert!(!ledger.log().await.contains(DANA));
+}
+
+#[test]
+fn agent_that_is_contained_in_clear_stays_contained() {
+    let ledger = Ledger::start();
+    ledger.append(&call_of_agent("first", DANA), "--no-privacy-filter");
+    ledger.sh(&format!("proofline contain agent {DANA} {RESPONDER}"));
+
+    assert_eq!(
+        ledger.append(&call_of_agent("second", DANA), "")["verdict"],
+        "deny"
+    );
+}

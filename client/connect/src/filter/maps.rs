@@ -1,0 +1,202 @@
+//! The tool maps in force: those that registrars have activated, on top of the shipped one.
+//!
+//! A map from the log is used only after the collector has proven its activation, and a node that
+//! lags cannot bring earlier maps back. A copy on disk serves until a node has responded.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    time::Instant,
+};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use proofline_proto::{
+    durable::{IfExists, write_file},
+    v1::{self, LedgerCall, command::Action, entry_core::Body},
+};
+use proofline_tools::{MapChoice, MapSelection};
+use prost::Message as _;
+use sha2::{Digest as _, Sha256};
+
+use super::calls::{Calls, Stop};
+
+/// It knows the shell and the common MCP servers, which the shipped rules need a map for.
+const SHIPPED_MAP: &str = "claude-code";
+
+/// How recently the ledger must have been asked for the maps.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Freshness {
+    /// For this request, and it must have responded.
+    Current,
+    /// If it does not respond, the known maps serve.
+    Seconds(u64),
+}
+
+pub(super) struct Maps {
+    collector_id: String,
+    file: PathBuf,
+    selection: MapSelection,
+    /// The entry that activated them. `None` until a node has responded.
+    activated_index: Option<u64>,
+    has_bundle: bool,
+    apply_version: u32,
+    asked_at: Option<Instant>,
+}
+
+impl Maps {
+    pub(super) fn open(collector_id: &str, journals: &Path) -> Result<Self> {
+        let file = copy_path(collector_id, journals);
+        let read = || -> Result<_> {
+            let kept = match fs::read(&file) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Default::default(),
+                encoded => v1::GetRulesResponse::decode(encoded?.as_slice())?,
+            };
+            Ok((select(&kept)?, kept.apply_version))
+        };
+        let (selection, apply_version) = read().with_context(|| {
+            format!("cannot read {}, a copy that you may delete", file.display())
+        })?;
+
+        Ok(Self {
+            collector_id: collector_id.to_owned(),
+            file,
+            selection,
+            activated_index: None,
+            has_bundle: false,
+            apply_version,
+            asked_at: None,
+        })
+    }
+
+    pub(super) fn selection(&self) -> &MapSelection {
+        &self.selection
+    }
+
+    pub(super) fn apply_version(&self) -> u32 {
+        self.apply_version
+    }
+
+    pub(super) fn raise_apply_version(&mut self, version: u32) {
+        self.apply_version = self.apply_version.max(version);
+    }
+
+    pub(super) fn refresh(&mut self, freshness: Freshness, calls: &Calls) -> Result<(), Stop> {
+        if let (Freshness::Seconds(age_max), Some(asked_at)) = (freshness, self.asked_at)
+            && asked_at.elapsed().as_secs() < age_max
+        {
+            return Ok(());
+        }
+
+        match self.fetch(freshness, calls) {
+            // What has happened must be recorded, whatever is wrong with the newest maps.
+            Err(Stop::Failed(_)) if freshness != Freshness::Current => (),
+            fetched => fetched?,
+        }
+        self.asked_at = Some(Instant::now());
+        Ok(())
+    }
+
+    fn fetch(&mut self, freshness: Freshness, calls: &Calls) -> Result<(), Stop> {
+        let may_fail = freshness != Freshness::Current;
+        let request = v1::GetRulesRequest {
+            activated_index: 0,
+            collector_id: self.collector_id.clone(),
+            known_index: self.activated_index.unwrap_or_default(),
+        };
+        let call = LedgerCall {
+            method: "Control/GetRules".to_owned(),
+            request: request.encode_to_vec(),
+            may_fail,
+            ..Default::default()
+        };
+        let Some(mut rules) = calls.response::<v1::GetRulesResponse>(&call)? else {
+            return Ok(());
+        };
+
+        let index = activated_index(&rules);
+        if self.activated_index.is_some_and(|known| index <= known) {
+            self.raise_apply_version(rules.apply_version);
+            return Ok(());
+        }
+
+        // A claim that the maps were removed needs a proof too.
+        if self.has_bundle || rules.bundle.is_some() {
+            if rules.entry.is_empty() {
+                return Err(anyhow!(
+                    "the node does not have entry {index}, which activated the tool maps"
+                )
+                .into());
+            }
+            let proof = LedgerCall {
+                entry_index: index,
+                entry: std::mem::take(&mut rules.entry),
+                may_fail,
+                ..Default::default()
+            };
+            let Some(entry) = calls.response(&proof)? else {
+                return Ok(());
+            };
+            rules.bundle = signed_bundle(entry, rules.bundle)
+                .with_context(|| format!("the activation in entry {index} is not proven"))?;
+        }
+
+        self.selection = select(&rules)?;
+        self.activated_index = Some(index);
+        self.has_bundle = rules.bundle.is_some();
+        self.apply_version = rules.apply_version;
+
+        // Without the copy, only an event that is recorded in an outage after a restart is less
+        // well described. That must not stop a verdict.
+        if let Err(error) = write_file(&self.file, &rules.encode_to_vec(), IfExists::Replaced) {
+            eprintln!(
+                "warning: cannot keep the tool maps in {}: {error}",
+                self.file.display()
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Collectors of several ledgers may share the directory.
+pub(super) fn copy_path(collector_id: &str, journals: &Path) -> PathBuf {
+    let name = hex::encode(Sha256::digest(collector_id).split_at(8).0);
+    journals.join(format!("{name}.tool-maps"))
+}
+
+fn activated_index(rules: &v1::GetRulesResponse) -> u64 {
+    rules.rule_set.as_ref().map_or(0, |set| set.activated_index)
+}
+
+fn select(rules: &v1::GetRulesResponse) -> Result<MapSelection> {
+    let shipped = Vec::from_iter(MapChoice::named(SHIPPED_MAP));
+    let bundle = rules.bundle.as_ref();
+    let choices = MapChoice::with_activated(&shipped, bundle);
+    Ok(MapSelection::new(&choices, bundle, activated_index(rules))?)
+}
+
+/// Returns the files that a proven entry lists. The stream is the node's, and is checked against
+/// them when it is inflated.
+fn signed_bundle(
+    entry: v1::EntryCore,
+    sent: Option<v1::RuleBundle>,
+) -> Result<Option<v1::RuleBundle>> {
+    let Some(Body::Command(signed)) = entry.body else {
+        return Err(anyhow!("it is no command"));
+    };
+
+    // An unknown field of the activation may change what its files mean.
+    let command = v1::Command::decode(signed.command.as_slice())?;
+    ensure!(
+        command.encode_to_vec() == signed.command,
+        "a later release wrote it: update proofline-guard"
+    );
+    let Some(Action::ActivateRules(activation)) = command.action else {
+        return Err(anyhow!("it is another command"));
+    };
+
+    Ok(activation.bundle.map(|listed| v1::RuleBundle {
+        files: listed.files,
+        part_indexes: Vec::new(),
+        deflated: sent.map(|bundle| bundle.deflated).unwrap_or_default(),
+    }))
+}

@@ -1,0 +1,280 @@
+use proofline_proto::content::{DroppedPayload, RESULT};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::*;
+
+const DANA: &str = "dana@acme.example";
+
+/// A service whose ledger has no rules, and knows the agents that it is given.
+struct Fixture {
+    service: FilterService,
+    known_agents: Vec<String>,
+    _directory: TempDir,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        Self::with_map("")
+    }
+
+    /// Takes the map from the copy on disk, as after a restart in an outage.
+    fn with_map(text: &str) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let file = proofline_format::BundleFile {
+            name: "own".to_owned(),
+            tool_maps: vec!["own".to_owned()],
+            text: text.to_owned(),
+        };
+        let kept = v1::GetRulesResponse {
+            bundle: Some(proofline_format::pack_bundle(&[file]).unwrap()),
+            apply_version: 6,
+            ..Default::default()
+        };
+        std::fs::write(
+            maps::copy_path("gateway", directory.path()),
+            kept.encode_to_vec(),
+        )
+        .unwrap();
+
+        let profile = directory.path().join("profile.toml");
+        Self {
+            service: FilterService::new(&profile, "gateway", directory.path()).unwrap(),
+            known_agents: Vec::new(),
+            _directory: directory,
+        }
+    }
+
+    fn respond(&mut self, step: FilterStep, items: Vec<FilterItem>) -> FilterResponse {
+        let mut request = FilterRequest {
+            step: step.into(),
+            items,
+            ..Default::default()
+        };
+        loop {
+            let response = self.service.respond(request.clone());
+            if response.calls.is_empty() {
+                return response;
+            }
+            for mut call in response.calls {
+                if !call.may_fail {
+                    let asked = v1::GetSessionBindingRequest::decode(&*call.request).unwrap();
+                    let binding = v1::GetSessionBindingResponse {
+                        agent_known: self.known_agents.contains(&asked.agent_id),
+                        ..Default::default()
+                    };
+                    call.response = Some(binding.encode_to_vec());
+                }
+                request.calls.push(call);
+            }
+        }
+    }
+
+    fn run(&mut self, step: FilterStep, item: FilterItem) -> (v1::Event, FilterItem) {
+        let mut response = self.respond(step, vec![item]);
+        assert_eq!(response.error, "");
+        let item = response.items.remove(0);
+        (decode(&item.event).unwrap(), item)
+    }
+
+    fn agent(&mut self, id: &str) -> String {
+        let mut event = event(Body::Heartbeat(Default::default()));
+        let agent = v1::Agent {
+            agent_id: id.to_owned(),
+            ..Default::default()
+        };
+        event.attribution.get_or_insert_default().agent = Some(agent);
+        let (signed, _) = self.run(FilterStep::Sign, item(&event, &[]));
+        signed.attribution.unwrap().agent.unwrap().agent_id
+    }
+
+    fn intend(
+        &mut self,
+        stated: v1::ActionIntent,
+        arguments: &Value,
+    ) -> (v1::ActionIntent, FilterItem) {
+        let given = item(
+            &event(Body::ActionIntent(stated)),
+            &[(ARGUMENTS, arguments)],
+        );
+        match self.run(FilterStep::Record, given) {
+            (
+                v1::Event {
+                    body: Some(Body::ActionIntent(intent)),
+                    ..
+                },
+                item,
+            ) => (intent, item),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn report(&mut self, tool: &str, arguments: &Value, result: &Value) -> (v1::Event, FilterItem) {
+        let outcome = v1::ActionOutcome {
+            status: v1::OutcomeStatus::Succeeded.into(),
+            ..Default::default()
+        };
+        let given = FilterItem {
+            intent: self.intend(call(tool), arguments).1.event,
+            arguments: Some(arguments.to_string().into_bytes()),
+            ..item(&event(Body::ActionOutcome(outcome)), &[(RESULT, result)])
+        };
+        self.run(FilterStep::Record, given)
+    }
+}
+
+fn event(body: Body) -> v1::Event {
+    v1::Event {
+        tenant_id: "acme".to_owned(),
+        body: Some(body),
+        ..Default::default()
+    }
+}
+
+fn item(event: &v1::Event, content: &[(&str, &Value)]) -> FilterItem {
+    let content = content.iter().map(|(name, value)| v1::FilterContent {
+        name: (*name).to_owned(),
+        data: value.to_string().into_bytes(),
+    });
+    FilterItem {
+        event: event.encode_to_vec(),
+        content: content.collect(),
+        ..Default::default()
+    }
+}
+
+fn call(tool: &str) -> v1::ActionIntent {
+    v1::ActionIntent {
+        tool: Some(v1::Tool {
+            name: tool.to_owned(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    }
+}
+
+#[test]
+fn only_a_new_agent_gets_a_pseudonym() {
+    let mut fixture = Fixture::new();
+    fixture.known_agents = vec![DANA.to_owned(), "claude-code".to_owned()];
+
+    assert_eq!(fixture.agent(DANA), DANA);
+    assert_eq!(fixture.agent(&format!("{DANA}~1f")), format!("{DANA}~1f"));
+    assert!(fixture.agent("kim@acme.example").starts_with("p-"));
+    assert!(
+        fixture
+            .agent(&format!("claude-code~{DANA}"))
+            .starts_with("claude-code~p-")
+    );
+}
+
+#[test]
+fn signed_event_passes_the_filter_unchanged() {
+    let mut fixture = Fixture::new();
+    let command =
+        json!({"command": format!("curl -u {DANA}:Xk7secret9z https://x.example > /home/dana/a")});
+    let (_, recorded) = fixture.intend(call("Bash"), &command);
+    let (mut signed, _) = fixture.run(FilterStep::Sign, recorded);
+
+    let filter = EventFilter::new(&Default::default(), PseudonymKey::new([0; 32]));
+    assert!(!filter.would_change(&mut signed) && !filter.would_change_names(&mut signed));
+    assert!(!proofline_privacy::may_have_digest(&signed.encode_to_vec()));
+    assert!(!format!("{signed:?}").contains("dana"), "{signed:?}");
+}
+
+#[test]
+fn graver_of_the_stated_and_the_mapped_counts() {
+    let mut fixture = Fixture::with_map(
+        "[tool.pay]\ntier = 'write'\namount = { paid = 'arguments.n', minor_units = 1 }\n[[tool.pay.resource]]\nuri = 'bank:mapped'",
+    );
+    for (stated_amount, expected) in [(5, 7), (9, 9)] {
+        let mut stated = v1::ActionIntent {
+            amount_minor: stated_amount,
+            resources: vec![v1::Resource {
+                uri: "bank:stated".to_owned(),
+                ..Default::default()
+            }],
+            ..call("pay")
+        };
+        stated
+            .tool
+            .as_mut()
+            .unwrap()
+            .set_tier(v1::RiskTier::Destructive);
+        let (merged, _) = fixture.intend(stated, &json!({"n": 7}));
+
+        let uris: Vec<_> = merged.resources.iter().map(|it| it.uri.as_str()).collect();
+        assert_eq!(uris, ["bank:stated", "bank:mapped"]);
+        assert_eq!(merged.amount_minor, expected);
+        assert_eq!(merged.tool.unwrap().tier(), v1::RiskTier::Destructive);
+    }
+}
+
+#[test]
+fn record_of_an_earlier_result_is_known_and_a_missing_one_unreadable() {
+    let mut fixture = Fixture::with_map(
+        "[[tool.get.resource]]\nuri = 'booking:{arguments.id}'\nrecord = 'result'\n\
+         [[tool.cancel.resource]]\nuri = 'booking:{arguments.id}'\ntags = ['was:{known.price}']",
+    );
+    fixture.report("get", &json!({"id": 1}), &json!({"price": 40}));
+
+    let (known, _) = fixture.intend(call("cancel"), &json!({"id": 1}));
+    assert_eq!(known.resources[0].tags, ["was:40"]);
+    assert_ne!(
+        fixture
+            .intend(call("cancel"), &json!({"id": 2}))
+            .1
+            .unreadable,
+        ""
+    );
+}
+
+#[test]
+fn result_with_too_many_owners_is_dropped_and_its_outcome_kept() {
+    let mut fixture = Fixture::with_map(
+        "[[tool.list.resource]]\nuri = 'crm:all'\nowner = 'result.users'\n[[tool.list.resource]]\nuri = 'crm:more'\nowner = 'result.others'",
+    );
+    let names = |prefix: &str| Vec::from_iter((0..40).map(|number| format!("{prefix}{number}")));
+    let (outcome, item) = fixture.report(
+        "list",
+        &json!({}),
+        &json!({"users": names("u"), "others": names("o")}),
+    );
+
+    assert!(item.content.is_empty(), "{outcome:?}");
+    assert!(DroppedPayload::of(&outcome.payloads[0]).is_some());
+}
+
+#[test]
+fn unknown_field_is_refused_with_its_position() {
+    let known = item(&event(Body::Heartbeat(Default::default())), &[]);
+    let mut later = known.clone();
+    later.event.extend(b"\xf8\x7f\x01");
+
+    let response = Fixture::new().respond(FilterStep::Record, vec![known, later]);
+    assert_eq!((response.invalid_item, response.items.len()), (Some(1), 0));
+}
+
+#[test]
+fn repeat_of_an_unfiltered_event_is_the_same() {
+    let mut fixture = Fixture::new();
+    let note = |value: &str| {
+        let annotation = v1::Annotation {
+            value: value.to_owned(),
+            ..Default::default()
+        };
+        item(&event(Body::Annotation(annotation)), &[])
+    };
+    let (_, repeat) = fixture.run(FilterStep::Record, note(DANA));
+
+    assert!(
+        fixture
+            .respond(FilterStep::Compare, vec![note(DANA), repeat.clone()])
+            .same
+    );
+    assert!(
+        !fixture
+            .respond(FilterStep::Compare, vec![note("kim@acme.example"), repeat])
+            .same
+    );
+}
