@@ -12,13 +12,13 @@ pub(crate) fn is_interactive() -> bool {
         && !crate::output::streams::is_captured()
 }
 
-/// Prompts for a confirmation.
+/// Prompts for a confirmation. A question that cannot be asked counts as "no".
 ///
 /// # Errors
 /// Standard input is not a terminal. `instead` names the flag that skips the prompt.
 pub(crate) fn confirm(question: &str, instead: &str) -> Result<bool> {
     ensure!(
-        io::stdin().is_terminal(),
+        io::stdin().is_terminal() && !crate::output::streams::is_captured(),
         "no terminal to ask on: {instead}"
     );
     err!("{question} [y/N] ");

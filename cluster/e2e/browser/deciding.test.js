@@ -333,7 +333,7 @@ test("a release is a file that a second person reads, signs and submits", async 
 
 test("a second signer sees the rules that an activation removes", async () => {
   await world.sh(`: >none.cedar
-    proofline rules activate none.cedar --reason tidy --signer alice=keys/alice.key.pem --sign-to none.command`);
+    proofline rules activate none.cedar --yes --reason tidy --signer alice=keys/alice.key.pem --sign-to none.command`);
 
   await page.show("/command");
   await page

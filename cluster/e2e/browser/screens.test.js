@@ -611,7 +611,7 @@ test("an approval appears by itself and moves nothing else, as does the finding 
   await world.sh(`proofline approval deny ${index} --reason no ${RITA}`);
   await shows(row, "no longer pending");
   await world.sh(
-    `sed -i 's/"refunds"/"newer-rule"/' rules.cedar; proofline rules activate rules.cedar --reason renamed ${REGISTRARS}`,
+    `sed -i 's/"refunds"/"newer-rule"/' rules.cedar; proofline rules activate rules.cedar --yes --reason renamed ${REGISTRARS}`,
   );
   await world.append([agent("booking-912").does("refund")]);
   await shows(panel(page, "Needs attention"), "Finding: newer-rule");

@@ -67,8 +67,9 @@ pub trait CommandLine: Fixture {
     /// Activates packs or files of rules, which `--tools` may follow, and returns the index of the
     /// entry.
     fn activate(&self, rules: &[&str]) -> String {
-        let activated = self
-            .sign_as_registrars(&[&["rules", "activate", "--reason", "a test"], rules].concat());
+        let activated = self.sign_as_registrars(
+            &[&["rules", "activate", "--yes", "--reason", "a test"], rules].concat(),
+        );
         activated["index"].as_str().unwrap().to_owned()
     }
 

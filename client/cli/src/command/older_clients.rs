@@ -40,10 +40,13 @@ pub(super) fn warn(
     !older.is_empty()
 }
 
-/// Asks in a terminal. A script continues without a question.
+/// Asks whether to go on without those clients.
 pub(super) fn confirm() -> Result<()> {
     ensure!(
-        !prompt::is_interactive() || prompt::confirm("Continue anyway?", "give --yes")?,
+        prompt::confirm(
+            "Continue anyway?",
+            "upgrade those clients first, or give --yes"
+        )?,
         "nothing was signed. Upgrade those clients first"
     );
     Ok(())

@@ -77,8 +77,9 @@ impl RuleChanges {
     }
 
     /// Returns whether protection is lost. Without its map, rules do not see what a call does.
-    pub fn loses_enforcement(&self) -> bool {
-        !self.weakened.is_empty() || !self.tool_maps.removed.is_empty()
+    pub fn loses_protection(&self) -> bool {
+        let removes_rules = self.rules.removed.len() > self.exceptions_dropped.len();
+        removes_rules || !self.weakened.is_empty() || !self.tool_maps.removed.is_empty()
     }
 
     /// Returns a label and the names for each kind of change that occurs.

@@ -18,7 +18,9 @@ fn guarded() -> Kit {
 }
 
 fn changes(kit: &Kit, arguments: &[&str]) -> Value {
-    kit.sign_as_registrars(&[&["rules", "activate", "--reason", "x"], arguments].concat())["changes"].take()
+    kit.sign_as_registrars(&[&["rules", "activate", "--yes", "--reason", "x"], arguments].concat())
+        ["changes"]
+        .take()
 }
 
 fn is_in_force(kit: &Kit, name: &str) -> bool {
@@ -101,7 +103,7 @@ fn observing_never_costs_enforcement() {
 fn second_signer_sees_the_removal_or_that_it_is_unchecked() {
     let mut kit = guarded();
     let first =
-        "rules activate mine.cedar --reason x --signer alice=keys/alice.key.pem --sign-to a";
+        "rules activate mine.cedar --yes --reason x --signer alice=keys/alice.key.pem --sign-to a";
     expect(&kit.typed("admin", first), 0, "no-drop, payroll, refunds");
     fs::copy(kit.path("a"), kit.path("b")).unwrap();
 
@@ -123,6 +125,22 @@ fn second_signer_sees_the_removal_or_that_it_is_unchecked() {
         0,
         "could not be checked",
     );
+}
+
+#[test]
+fn script_gives_up_nothing_without_yes() {
+    let kit = guarded();
+    kit.write("shop.toml", "[tool.other]\nverb = 'tool_call'");
+    for options in [
+        "mine.cedar",
+        "--remove no-drop",
+        "mine.cedar --add --no-tools",
+        "mine.cedar --add --tools shop.toml",
+    ] {
+        let line = format!("rules activate {options} --reason x {REGISTRARS}");
+        expect(&kit.typed("admin", &line), 1, "give --add");
+    }
+    assert!(is_in_force(&kit, "no-drop") && !is_in_force(&kit, "mine"));
 }
 
 #[test]

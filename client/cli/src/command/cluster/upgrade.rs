@@ -37,7 +37,8 @@ pub(crate) struct UpgradeArguments {
     /// Allow a version that may still change: only for a log that you will delete
     #[arg(long)]
     draft: bool,
-    /// Do not ask in a terminal if clients may not read the new version
+    /// Upgrade even if clients may not read the new version. Without it, a terminal asks and a
+    /// script fails
     #[arg(long)]
     yes: bool,
     #[command(flatten)]

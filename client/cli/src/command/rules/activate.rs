@@ -9,6 +9,7 @@ use proofline_proto::{
     feature::Feature,
     v1::{self, command::Action},
 };
+use proofline_verifier::escape;
 use proofline_views::{self as views, Connection, rules::changes::RuleChanges};
 
 use super::{bundle, dead_rules, pack, readers, simulate, warnings};
@@ -46,8 +47,8 @@ pub(crate) struct ActivateArguments {
     /// Let --observe stop the enforcement of rules that are enforced now
     #[arg(long, requires = "observe")]
     demote: bool,
-    /// Do not ask in a terminal before enforced rules or tool maps are removed or weakened, or if
-    /// clients may not parse the new ones
+    /// Activate even if rules or tool maps are removed or weakened, or clients may not parse the
+    /// new ones. Without it, a terminal asks and a script fails
     #[arg(long)]
     yes: bool,
     /// Reason, recorded in the log
@@ -115,6 +116,7 @@ pub(super) async fn run(
         older_clients::confirm()?;
     }
 
+    let unmapped = bundle::lost_tools(&active_maps, &maps);
     let (rules, mut bundle) = if Feature::RuleBundles.is_in(active.apply_version) {
         bundle::pack(set.text(), maps)?
     } else if !maps.is_empty() {
@@ -153,15 +155,19 @@ pub(super) async fn run(
         }
     };
 
-    // Scripts replace sets on purpose, and have nobody to ask.
     err!("{}", rule_changes_text(&changes));
-    if changes.loses_enforcement()
-        && !arguments.yes
-        && !arguments.demote
-        && prompt::is_interactive()
-    {
+    if changes.tool_maps.removed.is_empty() && !unmapped.is_empty() {
+        errln!(
+            "warning: these tools lose their map or their amount: {}",
+            escape(&unmapped.join(", "))
+        );
+    }
+    let loses_protection = changes.loses_protection() || !unmapped.is_empty();
+    if loses_protection && !arguments.yes && !arguments.demote {
+        let instead = "this would remove or weaken rules or tool maps. To keep what is in force, \
+                       give --add; to give it up, --yes";
         ensure!(
-            prompt::confirm("Give up that protection?", "give --yes")?,
+            prompt::confirm("Give up that protection?", instead)?,
             "nothing was activated. To keep what is in force, give --add"
         );
     }

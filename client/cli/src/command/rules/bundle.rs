@@ -99,6 +99,19 @@ pub(super) fn combined(maps: &[BundleFile]) -> ToolMap {
         .fold(ToolMap::default(), ToolMap::with)
 }
 
+/// Returns the tools that the old maps describe and the new ones do not, or no longer give an amount.
+pub(super) fn lost_tools(old: &[BundleFile], new: &[BundleFile]) -> Vec<String> {
+    let (old, new) = (combined(old), combined(new));
+    let is_lost = |tool: &&str| {
+        new.tool_names().all(|kept| kept != *tool)
+            || (old.gives_amount(Some(tool)) && !new.gives_amount(Some(tool)))
+    };
+    old.tool_names()
+        .filter(is_lost)
+        .map(str::to_owned)
+        .collect()
+}
+
 /// Returns whether any of the maps gives a tool an access token.
 pub(super) fn gives_tokens(maps: &[BundleFile]) -> bool {
     let gives = |file: &BundleFile| file.text.parse().is_ok_and(|map: ToolMap| map.has_tokens());
