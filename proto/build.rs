@@ -9,7 +9,7 @@ mod versions;
 
 use std::{env, error::Error, path::PathBuf};
 
-use prost_types::{DescriptorProto, EnumDescriptorProto};
+use prost_types::{DescriptorProto, EnumDescriptorProto, field_descriptor_proto::Type};
 
 /// Fields that mean the same in every command that has them: name, type, and how one is borrowed.
 const SHARED_FIELDS: [(&str, &str, &str); 7] = [
@@ -130,8 +130,7 @@ fn message<'a>(
         .ok_or_else(|| format!("there is no message {name}"))
 }
 
-/// Writes the table that `src/later.rs` reads: each message with the numbers of its fields, and the
-/// position of the message that each of those holds.
+/// Writes the table that `src/wire.rs` reads: each message with its fields.
 fn schema(messages: &[&DescriptorProto]) -> String {
     let mut messages = messages.to_vec();
     messages.sort_by_key(|message| message.name());
@@ -145,7 +144,8 @@ fn schema(messages: &[&DescriptorProto]) -> String {
                 _ => canonical::type_name(field),
             };
             let position = messages.iter().position(|other| other.name() == held);
-            (field.number(), position)
+            let is_text = field.r#type() == Type::String;
+            (field.number(), field.name(), is_text, position)
         });
         format!("({:?}, &{:?}),\n", message.name(), Vec::from_iter(fields))
     });

@@ -12,6 +12,7 @@ use crate::commands::activation;
 use crate::commands::commitment;
 use crate::commands::containment;
 use crate::commands::ending;
+use crate::commands::erasure::standing;
 use crate::commands::outbox;
 use crate::commands::registry;
 use crate::commands::{self, genesis};
@@ -80,6 +81,7 @@ impl Ledger {
             memory: RowCache::default(),
             intents: IntentCache::default(),
             changes: Vec::new(),
+            ended_hold: None,
             generation: 0,
             outlet_generation: 0,
             listeners: None,
@@ -159,7 +161,8 @@ impl Ledger {
         Ok(outcomes)
     }
 
-    /// Applies one item. Its containment changes are recorded after it, even if it is refused.
+    /// Applies one item. Its containment changes are recorded after it, even if it is refused, and
+    /// then the erasures that it has made due.
     fn apply_item(
         &mut self,
         writes: &mut WriteSet<'_>,
@@ -172,6 +175,7 @@ impl Ledger {
             Err(ApplyError::Store(fault)) => return Err(fault),
         };
         containment::record_changes(self, writes)?;
+        standing::carry_out_due(self, writes)?;
         Ok(outcome)
     }
 

@@ -149,6 +149,7 @@ pub(crate) fn receipt_of(core: v1::EntryCore) -> Option<v1::EventReceipt> {
         | Body::StateCommitment(_)
         | Body::AccessRecorded(_)
         | Body::ErasureDeferred(_)
+        | Body::ErasureCarriedOut(_)
         | Body::LogEnded(_)
         | Body::InheritedCollector(_)
         | Body::InheritedPasskey(_) => None,

@@ -71,7 +71,7 @@ pub use reads::listing::ContainmentEntry;
 pub use reads::log_proof::LogTree;
 pub use reads::newest::find_sessions;
 pub use reads::outlets::{OutletAt, QueuedMessage};
-pub use reads::payloads::{CommittedPayload, Erasure, Retention, RetentionStatus, WrongPayload};
+pub use reads::payloads::{CommittedPayload, Retention, RetentionStatus, WrongPayload};
 pub use reads::session_proof::{SessionAt, session_at, session_entries, session_path};
 pub use reads::{listing, outlets, payloads};
 pub use renamed::*;

@@ -161,6 +161,12 @@ pub const HOLDS_LOOKED_AT_MAX: usize = 4_096;
 pub const OWNERS_PER_EVENT_MAX: usize = 256;
 /// Most sessions that one erasure names.
 pub const ERASED_SESSIONS_MAX: usize = 128;
+/// Most quoting payloads that the erasure of an entry names.
+pub const ERASED_QUOTES_MAX: usize = 128;
+/// Most standing erasures that wait for holds, in all tenants.
+pub const WAITING_ERASURES_MAX: usize = 10_000;
+/// Most pseudonym keys that the ledger lists for one tenant, including retired ones.
+pub const PSEUDONYM_KEYS_MAX: usize = 256;
 /// Shortest retention of payloads, in days, from apply version 3 on.
 pub const RETENTION_DAYS_MIN: u32 = 1;
 /// Shortest retention of payloads before apply version 3, in days: six months.

@@ -19,7 +19,7 @@ use crate::limits::{
     AUTHENTICATOR_DATA_BYTES_MAX, BATCH_BYTES_MAX, BATCH_EVENTS_MAX, CLIENT_DATA_BYTES_MAX,
     COMMAND_BYTES_MAX, LANES_MAX, SIGNER_ID_BYTES_MAX,
 };
-use crate::model::event::EventRejection;
+use crate::model::event::{EventRejection, is_identifier};
 use crate::model::refusal::Refusal;
 use crate::signed::{self, SignatureCheck};
 use crate::storage::row::{self, BATCH_GROUP_EVENTS};
@@ -80,6 +80,8 @@ pub(crate) struct PreparedEvent {
     pub(crate) exact: Result<Bytes, EventRejection>,
     /// The sealed session, if that was the reason for rejection and the entry records it.
     pub(crate) sealed_session: String,
+    /// Where the leader found a secret or an address, if that was the reason.
+    pub(crate) private_field: String,
 }
 
 /// An opening whose signature was checked.
@@ -188,10 +190,11 @@ fn check_together(items: Vec<peer::Item>, origin: &str) -> Vec<PreparedItem> {
 impl ParsedItem {
     fn new(item: peer::Item, origin: &str) -> Self {
         match item.item {
-            Some(peer::item::Item::Batch(batch)) => SignedBatch::parse(batch, origin).map_or_else(
-                |refusal| Self::Done(PreparedItem::Refused(refusal)),
-                Self::Signed,
-            ),
+            Some(peer::item::Item::Batch(batch)) => SignedBatch::parse(batch, Vec::new(), origin)
+                .map_or_else(
+                    |refusal| Self::Done(PreparedItem::Refused(refusal)),
+                    Self::Signed,
+                ),
             other => Self::Done(PreparedItem::new(peer::Item { item: other }, origin)),
         }
     }
@@ -204,18 +207,27 @@ struct SignedBatch {
 }
 
 impl SignedBatch {
-    fn parse(batch: v1::Batch, origin: &str) -> Result<Self, Refusal> {
+    fn parse(
+        batch: v1::Batch,
+        withheld: Vec<peer::WithheldEvent>,
+        origin: &str,
+    ) -> Result<Self, Refusal> {
         let size = batch.events.iter().map(Bytes::len).sum::<usize>();
         limit("events in the batch", batch.events.len(), BATCH_EVENTS_MAX)?;
         limit("bytes of events in the batch", size, BATCH_BYTES_MAX)?;
 
         let leaves = ContentHash::leaves(&batch.events);
-        let events: Vec<_> = batch
+        let mut events: Vec<_> = batch
             .events
             .into_iter()
             .zip(leaves)
             .map(|(exact, leaf)| PreparedEvent::of(exact, leaf))
             .collect();
+        for event in withheld {
+            let slot = events.get_mut(event.offset as usize);
+            *slot.ok_or(Refusal::Malformed("offset of a withheld event"))? =
+                PreparedEvent::withheld(event)?;
+        }
 
         let event_count =
             u32::try_from(events.len()).map_err(|_| Refusal::Malformed("event count"))?;
@@ -278,6 +290,11 @@ impl PreparedItem {
             Some(Item::Batch(batch)) => {
                 PreparedBatch::new(batch, origin).map_or_else(Self::Refused, Self::Batch)
             }
+            Some(Item::CheckedBatch(peer::CheckedBatch { batch, withheld })) => {
+                SignedBatch::parse(batch.unwrap_or_default(), withheld, origin)
+                    .and_then(|batch| batch.check(origin))
+                    .map_or_else(Self::Refused, Self::Batch)
+            }
             Some(Item::OpenLane(open)) => {
                 PreparedOpenLane::new(open, origin).map_or_else(Self::Refused, Self::OpenLane)
             }
@@ -306,7 +323,7 @@ impl PreparedBatch {
     /// # Errors
     /// [`Refusal`] when the batch is malformed, too large, or not authentic.
     pub fn new(batch: v1::Batch, origin: &str) -> Result<Self, Refusal> {
-        SignedBatch::parse(batch, origin)?.check(origin)
+        SignedBatch::parse(batch, Vec::new(), origin)?.check(origin)
     }
 
     /// Checks a statement whose events are supplied separately or unavailable (`events` empty).
@@ -398,12 +415,30 @@ impl PreparedEvent {
         Self::of(exact, leaf)
     }
 
+    /// The batch's signature covers the leaf, so the leader cannot invent a withheld event.
+    fn withheld(event: peer::WithheldEvent) -> Result<Self, Refusal> {
+        let leaf = Hash::from_slice(&event.leaf).filter(|_| is_identifier(&event.field));
+        Ok(Self {
+            leaf: leaf.ok_or(Refusal::Malformed("leaf or field of a withheld event"))?,
+            bytes: event.bytes,
+            exact: Err(v1::RejectionReason::PrivateData.into()),
+            sealed_session: String::new(),
+            private_field: event.field,
+        })
+    }
+
+    pub(crate) fn is_withheld(&self) -> bool {
+        let reason = self.exact.as_ref().err().map(|rejection| rejection.reason);
+        reason == Some(v1::RejectionReason::PrivateData)
+    }
+
     fn of(exact: Bytes, leaf: Hash) -> Self {
         Self {
             leaf,
             bytes: exact.len() as u64,
             exact: Ok(exact),
             sealed_session: String::new(),
+            private_field: String::new(),
         }
     }
 }
@@ -417,7 +452,12 @@ impl PreparedOpenLane {
     ///
     /// # Errors
     /// [`Refusal`] when it is malformed or not authentic.
-    pub fn new(request: v1::SignedOpenLane, origin: &str) -> Result<Self, Refusal> {
+    pub fn new(mut request: v1::SignedOpenLane, origin: &str) -> Result<Self, Refusal> {
+        // No refusal, because nodes that do not know the field would accept the opening.
+        if request.pseudonym_key.len() != 4 {
+            request.pseudonym_key.clear();
+        }
+
         signer_id(&request.collector_id)?;
         let lane = lane(request.lane)?;
         if request.nonce.len() != 16 {
@@ -536,7 +576,7 @@ fn lane(number: u32) -> Result<Lane, Refusal> {
 
 fn signer_id(id: &str) -> Result<(), Refusal> {
     limit("bytes of the signer's id", id.len(), SIGNER_ID_BYTES_MAX)?;
-    if crate::model::event::is_identifier(id) {
+    if is_identifier(id) {
         Ok(())
     } else {
         Err(Refusal::Malformed(

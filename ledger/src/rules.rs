@@ -63,6 +63,9 @@ pub(crate) fn on_deep_stack<T>(run: impl FnOnce() -> T) -> T {
 #[derive(Debug)]
 pub struct RuleSet {
     text: String,
+    /// How much of the text all tenants share. The tenants' own exceptions follow.
+    shared_bytes: usize,
+    /// Of the shared text.
     digest: Hash,
     rules: BTreeMap<String, Rule>,
     /// The ids of the rules with `@approver("initiator")`.
@@ -211,6 +214,7 @@ impl RuleSet {
 
         Ok(Self {
             text: text.to_owned(),
+            shared_bytes: text.len(),
             digest,
             rules,
             confirmable,
@@ -261,7 +265,7 @@ impl RuleSet {
         Some((on_deep_stack(|| policy.to_json().ok())?, actions.collect()))
     }
 
-    /// Returns the digest of engine, schema and text.
+    /// Returns the digest of engine, schema and text, without the tenants' own exceptions.
     #[must_use]
     pub fn digest(&self) -> Hash {
         self.digest

@@ -218,6 +218,7 @@ impl Ledger {
         if Feature::LossEndsApprovals.is_in(self.log.version) {
             loss::end_approvals(writes, self.log.now())?;
         }
+        commands::erasure::standing::lapse_all(writes)?;
         registry::replace_nodes(writes, &loss.nodes, self.log.next())
     }
 

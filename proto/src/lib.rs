@@ -22,6 +22,7 @@ pub mod durable;
 mod event;
 pub mod feature;
 pub mod fields;
+mod filter_mark;
 #[doc(hidden)]
 pub mod host;
 #[doc(hidden)]
@@ -49,6 +50,7 @@ mod token;
 pub mod units;
 #[doc(hidden)]
 pub mod user_agent;
+pub mod wire;
 
 /// Generated code, exempt from lints.
 #[allow(clippy::all, clippy::pedantic, clippy::restriction, unreachable_pub)]

@@ -47,3 +47,15 @@ impl v1::EntryCore {
         Self::decode(v1::Entry::decode(entry)?.core)
     }
 }
+
+impl Action {
+    /// Returns whether it is an erasure that the ledger carries out when its last hold ends.
+    #[must_use]
+    pub fn is_standing_erasure(&self) -> bool {
+        match self {
+            Self::EraseSubject(order) => order.standing,
+            Self::ErasePayloads(order) => order.standing,
+            _ => false,
+        }
+    }
+}

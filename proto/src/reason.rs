@@ -237,7 +237,7 @@ reasons! {
     /// A legal hold covers the subject. The response names the hold, and the entry that records the
     /// request.
     ///
-    /// Code: FAILED_PRECONDITION. Retry: later: lift the hold, then sign a new command.
+    /// Code: FAILED_PRECONDITION. Retry: no for a standing erasure, which follows its last hold; otherwise lift the hold, then sign a new command.
     ErasureDeferred = "ERASURE_DEFERRED",
     /// The requested retention is below the minimum.
     ///

@@ -63,6 +63,7 @@ STALE_MEMORY = 14
 BODY_KINDS = {
     "containment": Kind.CONTAINMENT,
     "erasure_deferred": Kind.CHANGE,
+    "erasure_carried_out": Kind.CHANGE,
     "rejection": Kind.GAP,
     "equivocation": Kind.GAP,
 }

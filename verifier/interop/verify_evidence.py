@@ -169,18 +169,24 @@ def check_registrations(data, checkpoint, registry_type=Registry):
     registry = registry_type(genesis)
     for entry in proven[1:]:
         registry.admit(entry)
-    return registry, {entry.index: erased for entry in proven[1:] if entry.kind == "command" and (erased := erasure(entry))}
+    return registry, {entry.index: entry for entry in proven[1:]}
 
 
 # Section 20
 
-def erasure(entry):
-    """Whom a proven command erased."""
-    command = decode(protobuf.COMMAND, entry.body["command"])
-    if command["one_of"] == "erase_payloads":
-        return command["erase_payloads"]
-    of = command["erase_subject"] if command["one_of"] == "erase_subject" else None
-    return of and (of["tenant_id"], of["issuer"], of["subject"])
+def erasure(registrations, by):
+    """Whom the proven entry `by` erased, and the index of the signed command."""
+    entry = registrations.get(by)
+    deferred = entry is not None and entry.kind == "erasure_carried_out"
+    if deferred:
+        entry = registrations.get(entry.body["order_index"]) if entry.body["order_index"] < by else None
+    if entry is None or entry.kind != ("erasure_deferred" if deferred else "command"):
+        return (), by
+    command = decode(protobuf.COMMAND, (entry.body["command"] if deferred else entry.body)["command"])
+    of = command[command["one_of"]]
+    if command["one_of"] not in ("erase_payloads", "erase_subject") or deferred and not of["standing"]:
+        return (), by
+    return of if command["one_of"] == "erase_payloads" else (of["tenant_id"], of["issuer"], of["subject"]), entry.index
 
 
 def subject_of(event, commitment):
@@ -212,6 +218,8 @@ def is_erased(erased, by, index, event, commitment):
     in_session = bool(event["session"]) and event["session"]["session_id"] in erased["session_ids"]
     if in_session and commitment["digest"] in erased["digests"]:
         return True
+    if event["session"] and any((it["session_id"], it["digest"]) == (event["session"]["session_id"], commitment["digest"]) for it in erased["quotes"]):
+        return True
     return by > index and (erased["entry_index"] == index if erased["entry_index"] else in_session)
 
 
@@ -234,7 +242,7 @@ def check_payloads(files, found, erasures):
                 raise Wrong("payloads", "no content, another size, or no salt")
             if blake3.blake3(content, key=one["salt"]).digest() != one["digest"]:
                 raise Wrong("payloads", "another content or salt")
-        elif not is_erased(erasures.get(one["erased_by"], ()), one["erased_by"], one["index"], event, commitment):
+        elif not is_erased(*erasure(erasures, one["erased_by"]), one["index"], event, commitment):
             raise Wrong("payloads", "not erased there")
     if contents:
         raise Wrong("payloads", "contents of which nothing is said")

@@ -10,6 +10,7 @@ import json
 import pathlib
 import re
 import sys
+from types import SimpleNamespace
 
 from blake3 import blake3
 from cryptography.exceptions import InvalidSignature
@@ -455,6 +456,13 @@ class Registry:
     def admit(self, entry):
         if entry.kind == "inherited_passkey" and self.is_successor:
             self.change_passkey(entry.body["operator_id"], passkeys.credential_id(entry.body), entry.index, [entry.body])
+            return
+        if entry.kind == "erasure_carried_out":
+            return
+        if entry.kind == "erasure_deferred" and entry.body["command"]:
+            order = SimpleNamespace(kind="command", body=entry.body["command"], index=entry.index, core=entry.core)
+            if self.authorised(order)[0] not in ("erase_subject", "erase_payloads"):
+                raise Undecided(self.CHECK, "no erasure")
             return
         action, content = self.authorised(entry)
         if action == "register_collector":

@@ -189,6 +189,12 @@ impl Audit {
             .map(|table| (table.path(), table.csv()))
     }
 
+    /// Returns the activations in the file that hold exceptions of other tenants.
+    #[must_use]
+    pub fn foreign_exceptions(&self) -> Vec<u64> {
+        self.rules.with_exceptions_of_others(&self.query.tenant_id)
+    }
+
     /// Returns a file for each rule set of the period, named after the entry that activated it.
     pub(crate) fn rule_files(&self) -> impl Iterator<Item = (String, String)> {
         let texts = self.rules.texts_since(self.proof.context.start.index);

@@ -165,6 +165,7 @@ pub fn entry_kind(body: &Body) -> &'static str {
         Body::StateCommitment(_) => "state commitment",
         Body::AccessRecorded(_) => "access recorded",
         Body::ErasureDeferred(_) => "erasure deferred",
+        Body::ErasureCarriedOut(_) => "erasure carried out",
         Body::LogEnded(_) => "log ended",
         Body::InheritedCollector(_) => "inherited collector",
         Body::InheritedPasskey(_) => "inherited passkey",

@@ -32,12 +32,14 @@ mod signing;
 mod suggestion;
 mod targets;
 
-use std::{cell::OnceCell, ffi::OsString};
+use std::{cell::RefCell, ffi::OsString};
 
 use anyhow::Result;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use crate::{arguments::GlobalOptions, output::CommandOutput};
+use proofline_views::Connection;
+
+use crate::{arguments::GlobalOptions, exit::Exit, output::CommandOutput};
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -150,10 +152,10 @@ pub(crate) fn program() -> clap::Command {
 pub(crate) async fn run(arguments: Arguments) -> Result<CommandOutput> {
     let Arguments { global, command } = arguments;
 
-    let connected = OnceCell::new();
+    let connected = RefCell::new(Vec::new());
     let connect = || {
         let connection = crate::connection::open(&global)?;
-        connected.get_or_init(|| connection.clone());
+        connected.borrow_mut().push(connection.clone());
         Ok(connection)
     };
 
@@ -181,10 +183,17 @@ pub(crate) async fn run(arguments: Arguments) -> Result<CommandOutput> {
         Command::Completions(arguments) => completions::run(arguments.shell),
     };
 
-    if let Some(connection) = connected.get() {
+    let connected = connected.into_inner();
+    if let Some(connection) = connected.first() {
         connection.finish().await;
     }
-    output
+
+    // Whatever the command, a result that may lack something is no success.
+    let is_incomplete = connected.iter().any(Connection::is_incomplete);
+    output.map(|output| match output.exit {
+        Exit::Done if is_incomplete => output.with_exit(Exit::Undecided),
+        _ => output,
+    })
 }
 
 /// Serves `proofline console` until it is dropped, without catching signals.

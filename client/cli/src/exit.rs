@@ -239,6 +239,12 @@ fn hint_of_refusal(refusal: &Refusal) -> Option<&'static str> {
     {
         return Some("a shorter retention needs apply version 3");
     }
+    if refusal.reason == Reason::ErasureDeferred && refusal.number("standing").is_some() {
+        return Some(
+            "`proofline payload hold list` shows the holds. `proofline payload withdraw ENTRY` \
+             withdraws the order",
+        );
+    }
     hint_of_reason(refusal.reason).or_else(|| hint_of_code(refusal.code))
 }
 

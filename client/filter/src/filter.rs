@@ -9,6 +9,7 @@ use proofline_privacy::{EventFilter, PseudonymKey, Redactor};
 use proofline_proto::v1;
 
 use crate::{
+    key_list::LedgerKeys,
     keys::{KeyError, KeyReport, TenantKeys},
     recent::Recent,
     spellings::Spellings,
@@ -17,11 +18,12 @@ use crate::{
 /// Filters events: secrets are redacted, and user names in home paths and e-mail addresses become
 /// pseudonyms.
 ///
-/// Cheap to clone. A tenant's keys are read or created when they are first needed, and then kept
-/// until the program ends.
+/// Cheap to clone. A tenant's keys are read when they are first needed, and then kept until the
+/// program ends. A pseudonym key is created only after [`Self::check_keys`] has found that the tenant
+/// has none.
 #[derive(Clone, Debug)]
 pub struct TenantFilter {
-    keys: TenantKeys,
+    pub(crate) keys: TenantKeys,
     redactor: Redactor,
     cache: Arc<Mutex<Cache>>,
 }
@@ -29,7 +31,8 @@ pub struct TenantFilter {
 #[derive(Default, derive_more::Debug)]
 #[debug("Cache {{ .. }}")]
 pub(crate) struct Cache {
-    pseudonym_keys: HashMap<String, Arc<[PseudonymKey]>>,
+    pub(crate) pseudonym_keys: HashMap<String, Arc<[PseudonymKey]>>,
+    pub(crate) ledger: Option<LedgerKeys>,
     digest_keys: HashMap<String, [u8; 32]>,
     pub(crate) bindings: Recent<v1::GetSessionBindingRequest, v1::GetSessionBindingResponse>,
 }
@@ -141,12 +144,18 @@ impl TenantFilter {
         )
     }
 
-    /// Returns at least one key, the current one first.
-    pub(crate) fn pseudonym_keys(&self, tenant: &str) -> Result<Arc<[PseudonymKey]>, KeyError> {
+    /// Returns at least one pseudonym key of a tenant, the current one first.
+    ///
+    /// # Errors
+    /// [`KeyError`] if the file cannot be read, or is missing and may not be created.
+    pub fn pseudonym_keys(&self, tenant: &str) -> Result<Arc<[PseudonymKey]>, KeyError> {
         if let Some(keys) = self.cache().pseudonym_keys.get(tenant) {
             return Ok(Arc::clone(keys));
         }
-        let keys = self.keys.ensure_pseudonym_keys(tenant)?.into();
+        let keys = match self.keys.pseudonym_keys(tenant)? {
+            keys if keys.is_empty() => self.create_keys(tenant)?.into(),
+            keys => keys.into(),
+        };
         Ok(Arc::clone(
             self.cache()
                 .pseudonym_keys

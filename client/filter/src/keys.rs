@@ -44,6 +44,29 @@ pub enum KeyError {
         /// The I/O or syntax error.
         source: io::Error,
     },
+    /// A key file is missing, and this program may not create it.
+    #[error(
+        "{path} is missing. All programs of a tenant need the same keys, and the ledger has not \
+         said that the tenant has none: copy that file from its relay or importer"
+    )]
+    Missing {
+        /// Where the file is expected.
+        path: PathBuf,
+    },
+    /// The ledger lists other keys for the tenant.
+    #[error(
+        "the ledger does not list the pseudonym key {fingerprint} in {path}: replace that file with \
+         the tenant's, which has the key {listed}. If this key is new, have a registrar run \
+         `proofline access keys tenant --register` with it"
+    )]
+    Unlisted {
+        /// The file with the key.
+        path: PathBuf,
+        /// The key.
+        fingerprint: String,
+        /// The newest key that the ledger lists, and who has named it.
+        listed: String,
+    },
 }
 
 /// Locates the keys of tenants. It reads the files on every call.

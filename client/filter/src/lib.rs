@@ -8,6 +8,7 @@
 )]
 
 mod filter;
+mod key_list;
 mod keys;
 mod names;
 mod recent;
@@ -15,6 +16,7 @@ mod spellings;
 mod truncation;
 
 pub use filter::TenantFilter;
+pub use key_list::lacking_keys;
 pub use keys::{KeyError, KeyFile, KeyReport, TenantKeys};
 pub use names::NameError;
 pub use recent::Recent;

@@ -1,8 +1,12 @@
 //! The privacy filter that every event passes before it is signed, with the tenants' keys.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
-pub use proofline_filter::{KeyError, KeyFile, KeyReport, Spellings, TenantKeys};
+pub use proofline_filter::{KeyError, KeyFile, KeyReport, Spellings, TenantKeys, lacking_keys};
 use proofline_filter::{NameError, TenantFilter};
 pub use proofline_privacy::{
     EventFilter, PatternError, PseudonymKey, REDACTION_MARK, Redactor, addresses, has_address,
@@ -10,9 +14,13 @@ pub use proofline_privacy::{
 };
 use proofline_proto::v1;
 use thiserror::Error;
+use tokio::time::Instant;
 use tonic::Code;
 
 use crate::connection::{client::Client, retry::CallError};
+
+/// How often a collector that signs batches asks for its tenant's keys and the apply version.
+const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An error of the privacy filter. The event must not be sent.
 #[derive(Debug, Error)]
@@ -31,8 +39,8 @@ pub enum PrivacyError {
         /// Where the key is expected.
         path: PathBuf,
     },
-    /// The ledger could not say under which names it knows a session.
-    #[error("cannot look up the session: {0}")]
+    /// The ledger could not say which keys the tenant has, or under which names it knows a session.
+    #[error("the privacy filter cannot ask the ledger: {0}")]
     Call(#[from] CallError),
 }
 
@@ -51,6 +59,8 @@ pub struct Privacy {
     client: Client,
     #[deref]
     filter: TenantFilter,
+    /// When the ledger was last asked for the tenant's keys.
+    asked: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Privacy {
@@ -71,6 +81,7 @@ impl Privacy {
         Self {
             client: client.clone(),
             filter: TenantFilter::new(keys),
+            asked: Arc::default(),
         }
     }
 
@@ -81,6 +92,54 @@ impl Privacy {
             filter: self.filter.with_redactor(redactor),
             ..self
         }
+    }
+
+    /// Asks the ledger which keys the collector's tenant has, and runs [`TenantFilter::check_keys`].
+    /// A collector does this before it opens a lane.
+    ///
+    /// # Errors
+    /// [`PrivacyError`] if the ledger does not respond, or lists other keys.
+    pub async fn fetch_key_list(&self, collector_id: &str) -> Result<(), PrivacyError> {
+        *self.asked.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        let request = v1::GetCollectorHeadRequest {
+            collector_id: collector_id.to_owned(),
+            lane: 0,
+        };
+        Ok(self.filter.check_keys(&self.client.send(&request).await?)?)
+    }
+
+    /// Asks the ledger once if this program has no pseudonym key, because it may then have to create
+    /// one. Call it before [`TenantFilter::filter`].
+    ///
+    /// # Errors
+    /// As [`Self::fetch_key_list`].
+    pub async fn prepare_keys(&self, collector_id: &str, tenant: &str) -> Result<(), PrivacyError> {
+        if self.has_checked_keys() || self.has_pseudonym_key(tenant)? {
+            return Ok(());
+        }
+        // Boxed, so that this rare path does not enlarge the future of every append.
+        Box::pin(self.fetch_key_list(collector_id)).await
+    }
+
+    /// Repeats [`Self::fetch_key_list`] in the background if that is due, so that a running program
+    /// learns of an upgrade, and of keys that others have created.
+    pub(crate) fn refresh_key_list(&self, collector_id: &str) {
+        let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
+        if asked.is_some_and(|asked| asked.elapsed() < KEY_CHECK_INTERVAL) {
+            return;
+        }
+        *asked = Some(Instant::now());
+
+        let collector_id = collector_id.to_owned();
+        let quiet = Self {
+            client: self.client.quiet(),
+            ..self.clone()
+        };
+        tokio::spawn(async move {
+            if let Err(error) = quiet.fetch_key_list(&collector_id).await {
+                tracing::debug!(%error, "the tenant's keys were not checked; will retry");
+            }
+        });
     }
 
     /// Runs [`TenantFilter::filter_names_with`], and returns whether the event changed. It asks the

@@ -24,7 +24,7 @@ use crate::{
         tokens::TokenVerifier,
     },
     protocol::response::ApiError,
-    storage::fault::Fault,
+    storage::fault::{Fault, FaultCause},
     tenant::Tenant,
 };
 
@@ -35,6 +35,8 @@ pub(crate) struct Relay {
     pub(crate) certificate: Option<ListenerCertificate>,
     pub(crate) callers: CallerRegistry,
     pub(crate) tenants: BTreeMap<String, Arc<Tenant>>,
+    /// The tenants whose keys are missing or unknown to the ledger, each with the cause.
+    pub(crate) unserved: BTreeMap<String, String>,
     pub(crate) identities: TokenVerifier,
     pub(crate) mcp: mcp::UpstreamServers,
 }
@@ -99,6 +101,10 @@ impl Relay {
     }
 
     fn tenant_of(&self, caller: &Caller) -> Result<&Arc<Tenant>, ApiError> {
+        if let Some(cause) = self.unserved.get(caller.tenant()) {
+            return Err(Fault::new(FaultCause::LedgerRefuses, cause).into());
+        }
+
         let tenant = self.tenants.get(caller.tenant());
         tenant.ok_or_else(|| RequestOrigin::Network.unknown_caller())
     }

@@ -14,8 +14,9 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Result, anyhow};
 use futures::future::join_all;
+use proofline_client::PrivacyError;
 use proofline_daemon::Supervisor;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -88,12 +89,20 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
 async fn open(config: &Config, tasks: &Supervisor, stop: &CancellationToken) -> Result<Relay> {
     let certificate = ListenerCertificate::open(&config.listen)?;
 
+    // A tenant whose keys are wrong must not stop the agents of the others.
     let mut tenants = BTreeMap::new();
+    let mut unserved = BTreeMap::new();
     for tenant_config in &config.tenants {
-        let tenant = Tenant::open(tenant_config, config, tasks, stop)
-            .await
-            .with_context(|| format!("tenant {:?}", tenant_config.id))?;
-        tenants.insert(tenant_config.id.clone(), tenant);
+        let id = tenant_config.id.clone();
+        let is_last_candidate = unserved.len() + 1 == config.tenants.len();
+        match Tenant::open(tenant_config, config, tasks, stop).await {
+            Ok(tenant) => drop(tenants.insert(id, tenant)),
+            Err(error) if error.is::<PrivacyError>() && !is_last_candidate => {
+                tracing::error!(tenant = id, "the tenant is not served: {error}");
+                unserved.insert(id, format!("{error}. Then restart the relay"));
+            }
+            Err(error) => return Err(error.context(format!("tenant {id:?}"))),
+        }
     }
 
     Ok(Relay {
@@ -102,5 +111,6 @@ async fn open(config: &Config, tasks: &Supervisor, stop: &CancellationToken) -> 
         mcp: UpstreamServers::new(&config.mcp_servers)?,
         callers: CallerRegistry::new(config),
         tenants,
+        unserved,
     })
 }

@@ -70,6 +70,7 @@ impl Tenant {
 
         // Lane 0 carries the queue.
         let collector = directory.open_lane(0)?;
+        directory.load_keys(&collector).await?;
         let store = directory.open_store(&collector).await?;
         let storage = directory.storage(&store);
 

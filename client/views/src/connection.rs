@@ -6,7 +6,10 @@ mod last_node;
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Once},
+    sync::{
+        Arc, Once,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant, SystemTime},
 };
 
@@ -40,6 +43,7 @@ pub struct Connection {
     pub tenant_keys: TenantKeys,
     held: HeldCheckpoints,
     followed: Arc<FollowedPolicy>,
+    is_incomplete: Arc<AtomicBool>,
     warned: Arc<Once>,
     policy_warned: Arc<Once>,
     warn: fn(&str),
@@ -119,11 +123,24 @@ impl Connection {
             tenant_keys,
             held: held_beside(&path, held),
             followed,
+            is_incomplete: Arc::default(),
             warned: Arc::new(Once::new()),
             policy_warned: Arc::new(Once::new()),
             warn,
             _last_node: Arc::new(last_node),
         })
+    }
+
+    /// Returns whether something that was read or done through this connection may be incomplete.
+    pub fn is_incomplete(&self) -> bool {
+        self.is_incomplete.load(Ordering::Relaxed)
+    }
+
+    /// Records that a result may be incomplete. The first cause is shown as a warning.
+    pub(crate) fn mark_incomplete(&self, cause: &str) {
+        if !self.is_incomplete.swap(true, Ordering::Relaxed) {
+            self.warn(&format!("INCOMPLETE: {cause}"));
+        }
     }
 
     pub(crate) fn warn(&self, message: &str) {

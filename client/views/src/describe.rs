@@ -98,6 +98,10 @@ pub(crate) fn body_detail(body: &Body) -> String {
         Body::StateCommitment(commitment) => {
             format!("of {} entries", logs::within(commitment.size))
         }
+        Body::ErasureCarriedOut(done) => format!(
+            "the order of entry {}, after the end of hold {}",
+            done.order_index, done.hold_id
+        ),
         Body::ErasureDeferred(deferred) => format!(
             "hold {}: {}",
             deferred.hold_id,
@@ -288,8 +292,14 @@ pub fn action_detail(action: &Action) -> String {
             )
         }
         Action::Release(command) => format!(
-            "release containment {}: {}",
-            command.containment_id, command.reason
+            "release containment {}{}: {}",
+            command.containment_id,
+            if command.ends_hold {
+                " and its own hold"
+            } else {
+                ""
+            },
+            command.reason
         ),
         Action::RegisterOutlet(command) => command.outlet.as_ref().map_or_else(String::new, outlet),
         Action::VerifyOutlet(command) if command.state.is_empty() => {
@@ -420,25 +430,51 @@ pub fn action_detail(action: &Action) -> String {
         ),
         Action::EraseSubject(command) => {
             format!(
-                "erase subject {} {}: {}",
-                command.issuer, command.subject, command.ground
+                "erase subject {} {}{}: {}",
+                command.issuer,
+                command.subject,
+                erasure_terms(action),
+                command.ground
             )
         }
         Action::ErasePayloads(command) => {
-            match (command.entry_index, command.session_ids.join(", ")) {
-                (0, sessions) => format!(
-                    "erase the payloads of session {sessions}: {}",
-                    command.ground
-                ),
-                (entry, session) if session.is_empty() => {
-                    format!("erase the payloads of entry {entry}: {}", command.ground)
-                }
-                (entry, session) => format!(
-                    "erase the payloads of entry {entry}, and their copies in session {session}: \
-                     {}",
-                    command.ground
-                ),
-            }
+            let what = match (command.entry_index, command.session_ids.join(", ")) {
+                (0, sessions) => format!("session {sessions}"),
+                (entry, session) if session.is_empty() => format!("entry {entry}"),
+                (entry, session) => format!("entry {entry}, and their copies in session {session}"),
+            };
+            let terms = erasure_terms(action);
+            format!("erase the payloads of {what}{terms}: {}", command.ground)
+        }
+        Action::WithdrawErasure(command) => format!(
+            "withdraw the erasure in entry {}: {}",
+            command.order_index, command.reason
+        ),
+        Action::ActivateExceptions(command) => format!(
+            "replace the exceptions of tenant {}: {}",
+            command.tenant_id, command.reason
+        ),
+        Action::SetPrivacyCheck(command) => format!(
+            "switch the privacy check of collector {} {}: {}",
+            command.collector_id,
+            if command.enabled { "on" } else { "off" },
+            command.reason
+        ),
+        Action::ChangePseudonymKeys(command) => {
+            let add = command
+                .add
+                .iter()
+                .map(|it| format!("add {}", hex::encode(it)));
+            let retire = command
+                .retire
+                .iter()
+                .map(|it| format!("retire {}", hex::encode(it)));
+            format!(
+                "pseudonym keys of {}: {}: {}",
+                command.tenant_id,
+                Vec::from_iter(add.chain(retire)).join(", "),
+                command.reason
+            )
         }
         Action::RaiseApplyVersion(command) => {
             format!(
@@ -465,6 +501,20 @@ pub fn action_detail(action: &Action) -> String {
         })
         .unwrap_or_default(),
     }
+}
+
+/// Part of [`action_detail`], so its text must not change.
+fn erasure_terms(action: &Action) -> String {
+    let mut terms = match action {
+        Action::ErasePayloads(command) if !command.quotes.is_empty() => {
+            format!(", with {}", count(command.quotes.len(), "quotation"))
+        }
+        _ => String::new(),
+    };
+    if action.is_standing_erasure() {
+        terms.push_str(", now or when the last hold ends");
+    }
+    terms
 }
 
 /// Part of [`action_detail`], so its text must not change.

@@ -105,6 +105,7 @@ named_messages!(
     GetErasureResponse,
     HoldSummary,
     IncidentSummary,
+    ListedKey,
     MisdatedStretch,
     NodeClock,
     OperatorDecision,
@@ -112,6 +113,7 @@ named_messages!(
     OperatorSummary,
     OutletStatus,
     PendingDelivery,
+    TenantExceptions,
     RecordedDelivery,
     RegisterCollector,
     RegisterTokenKey,
@@ -126,7 +128,7 @@ named_messages!(
 );
 
 impl<M> Proto<M> {
-    pub(crate) fn all(messages: Vec<M>) -> Vec<Self> {
+    pub fn all(messages: Vec<M>) -> Vec<Self> {
         messages.into_iter().map(Self).collect()
     }
 }

@@ -6,6 +6,7 @@
 
 mod command;
 mod issuers;
+mod key_list;
 mod resolve;
 
 use std::collections::BTreeSet;
@@ -20,6 +21,7 @@ use proofline_verifier::model::targets::digest;
 pub use self::{
     command::{operator_subject, passkey_subjects, private_action, targets},
     issuers::{Namesake, other_issuers, try_other_issuers},
+    key_list::{had_several_sets, key_list, lacking_keys},
     resolve::{MatchMode, ResolvedName, resolve, split_person},
 };
 use crate::connection::Connection;
@@ -39,6 +41,9 @@ pub async fn spellings(
     let Some(candidates) = candidates(tenant, dimension, typed, connection)? else {
         return Ok(vec![typed.to_owned()]);
     };
+    if depends_on_key(dimension, typed) {
+        key_list::check(tenant, connection).await?;
+    }
 
     let is_in_log = !in_log(tenant, dimension, vec![typed.to_owned()], connection)
         .await
@@ -215,6 +220,7 @@ pub async fn session_filter(
         .iter()
         .filter(|typed| is_private(Dimension::Principal, typed))
     {
+        key_list::check(tenant, connection).await?;
         let keys = connection.tenant_keys.pseudonym_keys(tenant)?;
         if keys.is_empty() {
             connection.warn(&format!(
@@ -294,14 +300,16 @@ pub fn candidates(
     }
 
     let mut keys = connection.tenant_keys.pseudonym_keys(tenant)?;
-    let [one, other] = [0, 1].map(|byte| PseudonymKey::new([byte; 32]));
-    // The mark of a secret does not depend on the key.
-    if keys.is_empty()
-        && spell(dimension, typed, std::slice::from_ref(&one)) == spell(dimension, typed, &[other])
-    {
-        keys.push(one);
+    if keys.is_empty() && !depends_on_key(dimension, typed) {
+        keys.push(PseudonymKey::new([0; 32]));
     }
     Ok(Some(spell(dimension, typed, &keys)))
+}
+
+/// The mark of a secret in a text does not.
+fn depends_on_key(dimension: Dimension, typed: &str) -> bool {
+    let [one, other] = [0, 1].map(|byte| spell(dimension, typed, &[PseudonymKey::new([byte; 32])]));
+    one != other
 }
 
 fn is_private(dimension: Dimension, typed: &str) -> bool {

@@ -1,19 +1,22 @@
 //! What keeps or destroys payloads: holds, retention and erasures.
 
 mod quotes;
+mod release;
 mod waiting;
 
 use anyhow::{Context as _, Result, bail};
 use proofline_client::{CallError, Reason};
 use proofline_proto::{
     content::{RELAY_COPY_S, RELAY_TELEMETRY_COPY_S},
+    feature::Feature,
     v1,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
 
 pub use self::{
-    quotes::quoting,
+    quotes::{Quote, quoting},
+    release::release_effects,
     waiting::{WaitingErasure, WaitingErasures},
 };
 use crate::{
@@ -21,10 +24,25 @@ use crate::{
     clock::{SECOND_NS, now_ns},
     connection::{Connection, Listing},
     describe,
-    json::{Proto, deref_to_message},
+    json::{Decimal, Proto, deref_to_message},
 };
 
 const PAGE_SIZE: u32 = 500;
+
+/// Returns whether the ledger takes erasures that wait for their holds, and releases that end a hold.
+/// Signing also works offline, and then says that it uses neither.
+pub async fn takes_standing_orders(connection: &Connection) -> bool {
+    match crate::rules::apply_version(&connection.with_short_timeout()).await {
+        Ok(version) => Feature::StandingErasures.is_in(version),
+        Err(_) => {
+            connection.warn(
+                "note: no node says its apply version, so this command neither waits for a hold nor \
+                 ends one",
+            );
+            false
+        }
+    }
+}
 
 /// The holds of a tenant.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -84,6 +102,9 @@ pub struct Erasure {
     pub relay_telemetry_copies: Option<RelayDeadline>,
     #[serde(flatten)]
     pub waiting: WaitingErasures,
+    /// The entries that still quote an erased one, or may.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub quoted_by: Vec<Decimal>,
 }
 
 /// The time by which a running relay has destroyed what it delivered before an erasure. Relays are
@@ -130,6 +151,7 @@ pub async fn erasure(
         relay_copies,
         relay_telemetry_copies,
         waiting: WaitingErasures::default(),
+        quoted_by: Vec::new(),
     }))
 }
 

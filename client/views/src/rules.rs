@@ -8,7 +8,7 @@ pub mod simulation;
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use proofline_ledger::{BundleFile, Mode, Rule, RuleProblem, RuleSet, unpack_bundle};
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::{LogEntry, built_in_description, escape, rule_description};
@@ -20,7 +20,7 @@ use crate::{
     clock::{HOUR_NS, now_ns},
     connection::Connection,
     describe,
-    json::Decimal,
+    json::{Decimal, Proto},
     lineage,
 };
 
@@ -34,6 +34,9 @@ pub struct ActivatedRules {
     pub rule_set: Option<Activation>,
     /// The Cedar text.
     pub rules: String,
+    /// The exceptions that tenants have activated apart from the rules. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub exceptions: Vec<Proto<v1::TenantExceptions>>,
     engine: String,
     /// Newest first.
     pub activations: Vec<Activation>,
@@ -128,6 +131,7 @@ pub async fn activated(
         apply_version: response.apply_version,
         rule_set: response.rule_set.map(activation),
         rules: response.rules,
+        exceptions: Proto::all(response.exceptions),
         engine: response.engine,
         activations: response.activations.into_iter().map(activation).collect(),
     }))
@@ -146,12 +150,44 @@ impl ActivatedRules {
             .collect()
     }
 
-    /// Parses the text, and checks it against the digest that every decision names.
+    /// Returns the tenants' own exceptions as a rule set takes them.
+    pub fn own_exceptions(&self) -> Vec<v1::TenantExceptions> {
+        self.exceptions.iter().map(|it| it.0.clone()).collect()
+    }
+
+    /// Parses the rules, and leaves out the exceptions of the tenants that a reader may not see. Also
+    /// takes those out of the texts, which then no longer have their digest.
+    pub fn parse_for(&mut self, may_see: impl Fn(&str) -> bool) -> Result<Option<RuleSet>> {
+        self.exceptions.retain(|it| may_see(&it.tenant_id));
+        let Some(all) = self.parse()? else {
+            return Ok(None);
+        };
+        let is_hidden = |rule: &Rule| all.tenant_of(&rule.id).is_some_and(|it| !may_see(it));
+        if !all.rules().any(is_hidden) {
+            return Ok(Some(all));
+        }
+
+        // The set is from before tenants had their own.
+        let invalid = |problems: Vec<RuleProblem>| anyhow!(format_problems("the rules", &problems));
+        let shared = RuleSet::parse_activated(&self.rules).map_err(invalid)?;
+        let (rules, exceptions) = shared.split_exceptions();
+        let visible = exceptions.into_iter().filter(|(tenant, _)| may_see(tenant));
+        self.rules = visible.fold(rules, |rules, (_, own)| rules + "\n" + &own);
+
+        let visible = RuleSet::parse_activated(&self.rules).map_err(invalid)?;
+        Ok(Some(
+            visible.adding(&self.own_exceptions()).map_err(invalid)?,
+        ))
+    }
+
+    /// Parses the rules with the tenants' exceptions, and checks them against the digest that every
+    /// decision names.
     pub fn parse(&self) -> Result<Option<RuleSet>> {
         let parse = |activation: &Activation| {
             let parsed = RuleSet::parse_activated(&self.rules)
                 .ok()
-                .filter(|set| set.digest().0.as_slice() == activation.summary.digest);
+                .filter(|set| set.digest().0.as_slice() == activation.summary.digest)
+                .and_then(|set| set.adding(&self.own_exceptions()).ok());
             parsed.context("the node sent rules with a wrong digest: ask another one with --node")
         };
         self.rule_set.as_ref().map(parse).transpose()
@@ -295,13 +331,9 @@ pub struct ActiveRules {
 
 impl ActiveRules {
     pub async fn load(tenant: &str, connection: &Connection) -> Result<WithBasis<Self>> {
-        let active = activated(None, connection).await?.value;
-        let mut rules: Vec<_> = active
-            .parse()?
-            .iter()
-            .flat_map(RuleSet::rules)
-            .cloned()
-            .collect();
+        let mut active = activated(None, connection).await?.value;
+        let set = active.parse_for(|it| it == tenant)?;
+        let mut rules: Vec<_> = set.iter().flat_map(RuleSet::rules).cloned().collect();
         rules.sort_by_key(|rule| Reverse(rule.severity));
 
         let keys: Vec<_> = rules
@@ -313,7 +345,7 @@ impl ActiveRules {
 
         Ok(counts.map(|counts| Self {
             set: active.rule_set.map(|activation| activation.summary),
-            text: active.rules,
+            text: set.map_or_else(String::new, |set| set.text().to_owned()),
             tool_map_files: active.tool_map_files,
             recent: counts
                 .iter()

@@ -29,7 +29,7 @@ impl Collector {
             collector_id: id.to_owned(),
             lane: 0,
             nonce: random_id(),
-            signature: Vec::new(),
+            ..Default::default()
         };
         open.signature = key
             .sign(&open_lane_signed_bytes(ORIGIN, &open).unwrap())

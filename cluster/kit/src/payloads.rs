@@ -149,6 +149,7 @@ pub fn erase() -> Action {
         issuer: String::new(),
         subject: "u-1".to_owned(),
         ground,
+        ..Default::default()
     })
 }
 

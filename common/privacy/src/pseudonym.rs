@@ -26,7 +26,13 @@ impl PseudonymKey {
     /// Returns eight hex digits that tell keys apart, and are safe to show.
     #[must_use]
     pub fn fingerprint(&self) -> String {
-        hex::encode(self.hash::<4>("\0fingerprint", ""))
+        hex::encode(self.fingerprint_bytes())
+    }
+
+    /// Returns the fingerprint as the ledger lists it.
+    #[must_use]
+    pub fn fingerprint_bytes(&self) -> [u8; 4] {
+        self.hash("\0fingerprint", "")
     }
 
     /// Returns the pseudonym of an e-mail address, which does not depend on its case.

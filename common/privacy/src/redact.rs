@@ -115,7 +115,8 @@ impl Redactor {
     }
 
     /// Returns `false` if no rule can match anywhere in these bytes.
-    pub(crate) fn may_match(&self, bytes: &[u8]) -> bool {
+    #[must_use]
+    pub fn may_match(&self, bytes: &[u8]) -> bool {
         self.rule_sets().any(|rules| rules.may_match(bytes))
     }
 

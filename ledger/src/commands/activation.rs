@@ -3,9 +3,9 @@
 use proofline_format::{tool_maps_digest, unpack_bundle};
 use proofline_proto::{feature::Feature, logs, v1};
 
-use crate::commands::erasure;
 use crate::commands::owner::Owner::NoTenant;
 use crate::commands::spec::commands;
+use crate::commands::{erasure, exceptions};
 use crate::crypto::hash::Hash;
 use crate::ids::EntryIndex;
 use crate::index::link_keys;
@@ -13,7 +13,7 @@ use crate::limits::{BUNDLE_PART_BYTES_MAX, BUNDLE_PARTS_MAX, REASON_BYTES_MAX};
 use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
 use crate::prepare::versions;
-use crate::rules::{ENGINE, RuleSet};
+use crate::rules::{ENGINE, Rule, RuleProblem, RuleSet};
 use crate::state::Ledger;
 use crate::storage::key;
 use crate::storage::row::{self, RuleSetRow};
@@ -48,14 +48,13 @@ pub(crate) fn active(store: &impl Store) -> Result<Option<(RuleSet, Option<Hash>
         key: newest.key.clone(),
     };
     let rules = RuleSet::parse_activated(&row.rules).map_err(|_| damaged())?;
-    if rules.digest().0.as_slice() == row.digest {
-        Ok(Some((
-            rules,
-            row.bundle.as_ref().map(tool_maps_digest).map(Hash),
-        )))
-    } else {
-        Err(damaged())
+    if rules.digest().0.as_slice() != row.digest {
+        return Err(damaged());
     }
+
+    let rules = rules.adding(&exceptions::exceptions_in_force(store)?);
+    let tool_maps = row.bundle.as_ref().map(tool_maps_digest).map(Hash);
+    Ok(Some((rules.map_err(|_| damaged())?, tool_maps)))
 }
 
 /// A part changes no state: an activation reads it from its entry.
@@ -131,50 +130,23 @@ fn activate(
         }
         .into());
     }
-    if request.simulation_digest.len() != 32
-        || request.reason.is_empty()
-        || request.reason.len() > REASON_BYTES_MAX
-    {
-        return Err(Refusal::Malformed(
-            "an activation gives the 32-byte digest of a simulation, and a reason of at most \
-             1,024 bytes",
-        )
-        .into());
-    }
+    check_signed_for(&request.simulation_digest, &request.reason)?;
 
     let bundle = request
         .bundle
         .as_ref()
         .map(|bundle| assemble(ledger, writes, bundle))
         .transpose()?;
-    let files = bundle
-        .as_ref()
-        .map(|bundle| unpack_bundle(&bundle.files, &bundle.deflated))
-        .transpose()
-        .map_err(|malformed| Refusal::Malformed(malformed.0))?;
+    let text = rules_text(&request.rules, bundle.as_ref())?;
 
-    let rules_file = files
-        .into_iter()
-        .flatten()
-        .find(|file| file.tool_maps.is_empty());
-    let text = match rules_file {
-        Some(_) if !request.rules.is_empty() => {
-            return Err(
-                Refusal::Malformed("the rules are both in the command and in its bundle").into(),
-            );
-        }
-        Some(file) => file.text,
-        None => request.rules.clone(),
-    };
-
-    let rules =
-        RuleSet::parse_under(&text, ledger.log.version).map_err(|problems| Refusal::BadRules {
-            problems: problems.len(),
-            first: problems
-                .first()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
-        })?;
+    let rules = RuleSet::parse_under(&text, ledger.log.version).map_err(|it| bad_rules(&it))?;
+    if Feature::TenantExceptions.is_in(ledger.log.version) && rules.rules().any(Rule::is_exception)
+    {
+        return Err(Refusal::Malformed(
+            "all tenants can read these rules, so each tenant's exceptions need a command of their own",
+        )
+        .into());
+    }
     if rules.rules().any(|rule| rule.with_identities) {
         versions::check_in_force(
             Feature::ContainmentWithIdentities.version(),
@@ -184,6 +156,10 @@ fn activate(
     if !request.denies_everything && rules.denies_everything() {
         return Err(Refusal::RulesDenyEverything.into());
     }
+
+    let rules = rules
+        .adding(&exceptions::in_force(writes)?)
+        .map_err(|it| bad_rules(&it))?;
 
     let row = RuleSetRow {
         rules: text,
@@ -196,6 +172,47 @@ fn activate(
     ledger.rules = Some(rules);
     ledger.tool_maps = row.bundle.as_ref().map(tool_maps_digest).map(Hash);
     Ok(())
+}
+
+/// Checks what the signers of an activation state beside its rules.
+pub(super) fn check_signed_for(simulation_digest: &[u8], reason: &str) -> Result<(), Refusal> {
+    if simulation_digest.len() != 32 || reason.is_empty() || reason.len() > REASON_BYTES_MAX {
+        return Err(Refusal::Malformed(
+            "an activation gives the 32-byte digest of a simulation, and a reason of at most \
+             1,024 bytes",
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the rules of an activation: its own text, or the file of its whole bundle that is no
+/// tool map.
+pub(super) fn rules_text(own: &str, bundle: Option<&v1::RuleBundle>) -> Result<String, Refusal> {
+    let files = bundle
+        .map(|bundle| unpack_bundle(&bundle.files, &bundle.deflated))
+        .transpose()
+        .map_err(|malformed| Refusal::Malformed(malformed.0))?;
+    match files
+        .into_iter()
+        .flatten()
+        .find(|it| it.tool_maps.is_empty())
+    {
+        Some(_) if !own.is_empty() => Err(Refusal::Malformed(
+            "the rules are both in the command and in its bundle",
+        )),
+        Some(file) => Ok(file.text),
+        None => Ok(own.to_owned()),
+    }
+}
+
+pub(super) fn bad_rules(problems: &[RuleProblem]) -> Refusal {
+    Refusal::BadRules {
+        problems: problems.len(),
+        first: problems
+            .first()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
+    }
 }
 
 /// Raises the apply version, effective from the next entry.

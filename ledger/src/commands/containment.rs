@@ -284,7 +284,11 @@ fn begin(
         is_of_session_alone,
         in_use: in_use.clone(),
         issuers,
+        own_hold: 0,
     };
+    if Feature::StandingErasures.is_in(ledger.log.version) && request.incident_id.is_empty() {
+        case.own_hold = ledger.log.holds + 1;
+    }
     let added = add_targets(ledger, writes, id, &mut case, targets)?;
     for position in listed(&case, ListState::Open, id) {
         position.enter(writes, &[]);
@@ -491,6 +495,13 @@ fn release(
     }
     writes.put(Table::ContainmentCases, key, &case);
 
+    let own_hold = incidents::hold_in_force(writes, case.own_hold)?;
+    let own_hold = own_hold.filter(|_| request.ends_hold && request.incident_id.is_empty());
+    let released_hold_id = own_hold.as_ref().map_or(0, |(id, _)| *id);
+    if let Some(hold) = own_hold {
+        incidents::end_hold(ledger, writes, hold, cause);
+    }
+
     let targets = case.targets.clone();
     let change = case.change(
         ContainmentChange::Released,
@@ -501,6 +512,7 @@ fn release(
     ledger.changes.push(v1::Containment {
         reason: request.reason.clone(),
         incident_id: request.incident_id.clone(),
+        released_hold_id,
         ..change
     });
     Ok(())
@@ -610,6 +622,7 @@ impl CaseRow {
             incident_id: self.incident_id.clone(),
             incomplete: self.incomplete,
             in_use: Vec::new(),
+            released_hold_id: 0,
         }
     }
 }

@@ -3,26 +3,28 @@
 //! Apply only decides and records; each node destroys the data outside of apply. Entries, trees and
 //! proofs are unchanged.
 
+pub(crate) mod standing;
+
 use proofline_proto::{feature::Feature, logs, v1};
 use v1::command::Action;
 use v1::entry_core::Body;
+use v1::standing_erasure::Command as Erasure;
 
 use crate::commands::owner::Owner::Tenant;
-use crate::commands::spec::commands;
+use crate::commands::spec::{CommandContext, commands};
 use crate::commands::{holds, nonces};
 use crate::ids::EntryIndex;
 use crate::limits::{
-    ERASED_SESSIONS_MAX, EVENT_LIST_MAX, REASON_BYTES_MAX, RETENTION_DAYS_MAX, RETENTION_DAYS_MIN,
-    RETENTION_FLOOR_DAYS,
+    ERASED_QUOTES_MAX, ERASED_SESSIONS_MAX, EVENT_LIST_MAX, REASON_BYTES_MAX, RETENTION_DAYS_MAX,
+    RETENTION_DAYS_MIN, RETENTION_FLOOR_DAYS,
 };
 use crate::model::apply_error::ApplyError;
 use crate::model::erasure_scope::{ErasureScope, UPGRADE_KEY};
 use crate::model::event::is_identifier;
 use crate::model::refusal::Refusal;
 use crate::model::subject::Subject;
-use crate::prepare::PreparedCommand;
 use crate::state::Ledger;
-use crate::state::log::EntryDraft;
+use crate::state::log::{EntryDraft, Log};
 use crate::storage::key;
 use crate::storage::row::{ErasureRow, RetentionRow};
 use crate::storage::store::{StoreFault, Table};
@@ -31,23 +33,21 @@ use crate::storage::writes::WriteSet;
 commands! { |ledger, writes, context|
     // Permanent and automatic deletion both require two signers.
     [2 Registrar from 1] EraseSubject(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        erase(ledger, writes, request, context.command, context.index);
+        erase_subject(&mut ledger.log, writes, request, context);
     [2 Registrar from 3] ErasePayloads(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        erase_payloads(ledger, writes, request, context.command, context.index);
+        erase_payloads(&mut ledger.log, writes, request, context);
+    [2 Registrar from 7] WithdrawErasure(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        standing::withdraw(&ledger.log, writes, request);
     [2 Registrar from 1] SetRetention(request) of Tenant(&request.tenant_id), changes NoSigner =>
         retain(writes, request, context.index, ledger.log.version);
 }
 
-/// Decides and records an erasure. The command becomes entry `index`. If a hold blocks it, the
-/// entry records the deferred request.
-fn erase(
-    ledger: &mut Ledger,
+fn erase_subject(
+    log: &mut Log,
     writes: &mut WriteSet<'_>,
     request: &v1::EraseSubject,
-    command: &PreparedCommand,
-    index: EntryIndex,
+    context: &CommandContext<'_>,
 ) -> Result<(), ApplyError> {
-    let now = ledger.log.now();
     let Some(subject) = Subject::new(&request.tenant_id, &request.issuer, &request.subject) else {
         return Err(Refusal::Malformed("the erasure names no tenant or no subject").into());
     };
@@ -60,104 +60,169 @@ fn erase(
         }
         .into());
     }
-
-    // A deferral is an entry too, so it uses up the command's nonce.
-    if let Some(hold) = holds::on_subject(writes, &subject, ledger.log.version)? {
-        nonces::remember(writes, &command.signed, index, now)?;
-        return Err(defer(ledger, writes, command, hold).into());
-    }
-
-    ledger.log.erasures += 1;
-    let row = ErasureRow {
-        tenant_id: subject.tenant.clone(),
-        issuer: subject.issuer.clone(),
-        subject: subject.subject.clone(),
-        index: index.0,
-        at_unix_ns: now.0,
-        owners_from: if Feature::OwnerErasure.is_in(ledger.log.version) {
-            Some(upgraded_at(writes)?)
-        } else {
-            None
-        },
-        payloads: None,
-    };
-    writes.put(Table::Erasures, subject.key(), &row);
-    if row.owners_from.is_some() {
-        writes.put(Table::Erasures, ErasureScope::Owner(subject).key(), &row);
-    }
-
-    // The state digest need not cover this row: the command's entry determines it.
-    writes.put(Table::ErasureLog, ledger.log.erasures.to_be_bytes(), &row);
-    Ok(())
+    erase_or_defer(log, writes, Erasure::Subject(request.clone()), context)
 }
 
-/// Like [`erase`], for sessions or an entry.
 fn erase_payloads(
-    ledger: &mut Ledger,
+    log: &mut Log,
     writes: &mut WriteSet<'_>,
     request: &v1::ErasePayloads,
-    command: &PreparedCommand,
-    index: EntryIndex,
+    context: &CommandContext<'_>,
 ) -> Result<(), ApplyError> {
-    let now = ledger.log.now();
-    let tenant = request.tenant_id.as_str();
     check_form(request)?;
     check_ground(&request.ground)?;
 
-    let mut hold = match request.entry_index {
-        0 => None,
-        entry if logs::log_of(entry) >= logs::log_of(index.0) => {
-            let (event, decision) = named_event(ledger, writes, request)?;
-            holds::on_event(writes, &event, &decision.credential_id, ledger.log.version)?
-        }
-        // No decision may read an entry of an ended log, so what it was linked to is unknown.
-        _ if request.session_ids.is_empty() => holds::first_in_tenant(writes, tenant)?,
-        _ => None,
-    };
-    for session in &request.session_ids {
-        if !writes.has(Table::Sessions, &key::scoped(tenant, session))? {
+    if is_readable(log, request.entry_index) {
+        check_named_event(log, writes, request)?;
+    }
+    for session in sessions_of(request) {
+        if !writes.has(Table::Sessions, &key::scoped(&request.tenant_id, session))? {
             return Err(Refusal::UnknownSubject {
                 what: "session",
-                name: session.clone(),
+                name: session.to_owned(),
             }
             .into());
         }
-        let session_hold = holds::on_session(
+    }
+    erase_or_defer(log, writes, Erasure::Payloads(request.clone()), context)
+}
+
+/// Carries out a valid erasure. If a hold blocks it, the command's entry records that instead.
+fn erase_or_defer(
+    log: &mut Log,
+    writes: &mut WriteSet<'_>,
+    erasure: Erasure,
+    context: &CommandContext<'_>,
+) -> Result<(), ApplyError> {
+    let Some(hold) = blocking_hold(log, writes, &erasure)? else {
+        return Ok(carry_out(log, writes, &erasure, context.index)?);
+    };
+
+    if context.command.action.is_standing_erasure() {
+        standing::begin_waiting(writes, erasure, context.index, hold)?;
+    }
+
+    // A deferral is an entry too, so it uses up the command's nonce.
+    let signed = &context.command.signed;
+    nonces::remember(writes, signed, context.index, context.now)?;
+    let body = Body::ErasureDeferred(v1::ErasureDeferred {
+        command: Some(signed.clone()),
+        hold_id: hold,
+    });
+    let recorded = log.append(writes, EntryDraft::of(body));
+    Err(deferral(&context.command.action, hold, recorded).into())
+}
+
+/// Returns a hold that covers any payload of an erasure.
+fn blocking_hold(
+    log: &Log,
+    writes: &WriteSet<'_>,
+    erasure: &Erasure,
+) -> Result<Option<u64>, StoreFault> {
+    let request = match erasure {
+        Erasure::Subject(request) => {
+            return holds::on_subject(writes, &subject_of(request), log.version);
+        }
+        Erasure::Payloads(request) => request,
+    };
+    let tenant = request.tenant_id.as_str();
+
+    let mut hold = match named_event(log, writes, request)? {
+        Some((event, decision)) => {
+            holds::on_event(writes, &event, &decision.credential_id, log.version)?
+        }
+        // What an entry of an ended log was linked to is unknown.
+        None if request.session_ids.is_empty() => holds::first_in_tenant(writes, tenant)?,
+        None => None,
+    };
+    for session in sessions_of(request) {
+        let linked_from = upgraded_at(writes)?;
+        hold = hold.or(holds::on_session(
             writes,
             tenant,
             session,
-            upgraded_at(writes)?,
-            ledger.log.version,
-        )?;
-        hold = hold.or(session_hold);
+            linked_from,
+            log.version,
+        )?);
     }
+    Ok(hold)
+}
 
-    if let Some(hold) = hold {
-        nonces::remember(writes, &command.signed, index, now)?;
-        return Err(defer(ledger, writes, command, hold).into());
-    }
-
-    ledger.log.erasures += 1;
-    let row = ErasureRow {
-        tenant_id: tenant.to_owned(),
-        index: index.0,
-        at_unix_ns: now.0,
+/// Records that the log's next entry erases the payloads before the entry `order`, which has the
+/// signed command.
+fn carry_out(
+    log: &mut Log,
+    writes: &mut WriteSet<'_>,
+    erasure: &Erasure,
+    order: EntryIndex,
+) -> Result<(), StoreFault> {
+    let mut row = ErasureRow {
+        tenant_id: tenant_of(erasure).to_owned(),
+        index: order.0,
+        at_unix_ns: log.now().0,
+        carried_out_by: Some(log.next().0).filter(|next| *next != order.0),
         ..ErasureRow::default()
     };
-    for scope in ErasureScope::of_command(request) {
-        writes.put(Table::Erasures, scope.key(), &row);
+
+    let (scopes, payloads) = match erasure {
+        Erasure::Subject(request) => {
+            row.issuer.clone_from(&request.issuer);
+            row.subject.clone_from(&request.subject);
+
+            let mut scopes = vec![ErasureScope::Subject(subject_of(request))];
+            if Feature::OwnerErasure.is_in(log.version) {
+                row.owners_from = Some(upgraded_at(writes)?);
+                scopes.push(ErasureScope::Owner(subject_of(request)));
+            }
+            (scopes, None)
+        }
+        Erasure::Payloads(request) => {
+            let without_ground = v1::ErasePayloads {
+                ground: String::new(),
+                ..request.clone()
+            };
+            (ErasureScope::of_command(request), Some(without_ground))
+        }
+    };
+
+    for scope in scopes {
+        // A later order may have been carried out first, and covers more.
+        let known = writes.read::<ErasureRow>(Table::Erasures, &scope.key())?;
+        if known.is_none_or(|known| known.index <= order.0) {
+            writes.put(Table::Erasures, scope.key(), &row);
+        }
     }
 
-    let payloads = Some(v1::ErasePayloads {
-        ground: String::new(),
-        ..request.clone()
-    });
+    // The state digest need not cover this row: the entries determine it.
+    log.erasures += 1;
     writes.put(
         Table::ErasureLog,
-        ledger.log.erasures.to_be_bytes(),
+        log.erasures.to_be_bytes(),
         &ErasureRow { payloads, ..row },
     );
     Ok(())
+}
+
+fn tenant_of(erasure: &Erasure) -> &str {
+    match erasure {
+        Erasure::Subject(request) => &request.tenant_id,
+        Erasure::Payloads(request) => &request.tenant_id,
+    }
+}
+
+fn subject_of(request: &v1::EraseSubject) -> Subject {
+    Subject {
+        tenant: request.tenant_id.clone(),
+        issuer: request.issuer.clone(),
+        subject: request.subject.clone(),
+    }
+}
+
+/// Returns every session that loses payloads.
+fn sessions_of(request: &v1::ErasePayloads) -> impl Iterator<Item = &str> {
+    let quoting = request.quotes.iter().map(|quote| &quote.session_id);
+    let sessions = request.session_ids.iter().chain(quoting);
+    sessions.map(String::as_str)
 }
 
 fn check_form(request: &v1::ErasePayloads) -> Result<(), Refusal> {
@@ -166,12 +231,10 @@ fn check_form(request: &v1::ErasePayloads) -> Result<(), Refusal> {
         session_ids,
         entry_index,
         digests,
+        quotes,
         ..
     } = request;
-    if !is_identifier(tenant_id)
-        || tenant_id == "*"
-        || !session_ids.iter().all(|id| is_identifier(id))
-    {
+    if !is_identifier(tenant_id) || tenant_id == "*" || !sessions_of(request).all(is_identifier) {
         return Err(Refusal::Malformed(
             "the erasure names no tenant, or a session without a valid id",
         ));
@@ -186,20 +249,25 @@ fn check_form(request: &v1::ErasePayloads) -> Result<(), Refusal> {
     }
 
     let is_complete = match entry_index {
-        0 => !session_ids.is_empty() && digests.is_empty(),
+        0 => !session_ids.is_empty() && digests.is_empty() && quotes.is_empty(),
         _ => {
             session_ids.len() <= 1
                 && (1..=EVENT_LIST_MAX).contains(&digests.len())
                 && digests.iter().all(|digest| digest.len() == 32)
+                && quotes.len() <= ERASED_QUOTES_MAX
+                && quotes.iter().all(|quote| quote.digest.len() == 32)
         }
     };
     if !is_complete
         || !session_ids.is_sorted_by(|one, next| one < next)
         || !digests.is_sorted_by(|one, next| one < next)
+        || !quotes.is_sorted_by(|one, next| {
+            (&one.session_id, &one.digest) < (&next.session_id, &next.digest)
+        })
     {
         return Err(Refusal::Malformed(
-            "an erasure names either sessions, or an entry with its session and digests, in \
-             ascending order",
+            "an erasure names either sessions, or an entry with its session, digests and at most \
+             128 quotes, in ascending order",
         ));
     }
     Ok(())
@@ -214,24 +282,39 @@ fn check_ground(ground: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Returns the event that an erasure names, after checking that the command describes it correctly.
+/// Returns whether an index names an entry that a decision may read: not one of an ended log.
+fn is_readable(log: &Log, index: u64) -> bool {
+    index != 0 && logs::log_of(index) >= logs::log_of(log.next().0)
+}
+
+/// Returns the event of the tenant that an erasure names, if it is readable.
 fn named_event(
-    ledger: &Ledger,
+    log: &Log,
     writes: &WriteSet<'_>,
     request: &v1::ErasePayloads,
-) -> Result<(v1::Event, v1::Decision), ApplyError> {
+) -> Result<Option<(v1::Event, v1::Decision)>, StoreFault> {
     let index = EntryIndex(request.entry_index);
-    let core = if index < ledger.log.next() {
-        ledger.log.core(writes, index)?
-    } else {
-        None
-    };
-    let (body, decision) = core.map_or((None, None), |core| (core.body, core.decision));
-    let event = match body {
+    if !is_readable(log, index.0) || index >= log.next() {
+        return Ok(None);
+    }
+
+    let core = log.core(writes, index)?.unwrap_or_default();
+    let event = match core.body {
         Some(Body::Event(recorded)) => recorded.decode_event().ok(),
         _ => None,
     };
-    let Some(event) = event.filter(|event| event.tenant_id == request.tenant_id) else {
+    let event = event.filter(|event| event.tenant_id == request.tenant_id);
+    Ok(event.map(|event| (event, core.decision.unwrap_or_default())))
+}
+
+/// Checks that an erasure describes its entry correctly.
+fn check_named_event(
+    log: &Log,
+    writes: &WriteSet<'_>,
+    request: &v1::ErasePayloads,
+) -> Result<(), ApplyError> {
+    let index = EntryIndex(request.entry_index);
+    let Some((event, _)) = named_event(log, writes, request)? else {
         return Err(Refusal::UnknownSubject {
             what: "event of the tenant at index",
             name: index.to_string(),
@@ -239,17 +322,14 @@ fn named_event(
         .into());
     };
 
-    let described = v1::ErasePayloads {
-        ground: String::new(),
-        ..request.clone()
-    };
-    if erasure_of_entry(index, &event) != described {
+    let actual = erasure_of_entry(index, &event);
+    if actual.session_ids != request.session_ids || actual.digests != request.digests {
         return Err(Refusal::Malformed(
             "the erasure names another session or other digests than its entry has",
         )
         .into());
     }
-    Ok((event, decision.unwrap_or_default()))
+    Ok(())
 }
 
 /// Builds the command that erases the payloads of an entry, without a ground.
@@ -272,7 +352,7 @@ pub fn erasure_of_entry(index: EntryIndex, event: &v1::Event) -> v1::ErasePayloa
         session_ids,
         entry_index: index.0,
         digests,
-        ground: String::new(),
+        ..Default::default()
     }
 }
 
@@ -296,19 +376,12 @@ pub(crate) fn upgraded_at(writes: &WriteSet<'_>) -> Result<u64, StoreFault> {
         .map_or(0, |row| row.index))
 }
 
-/// Records an erasure request that a hold blocks, and returns the refusal.
-fn defer(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
-    command: &PreparedCommand,
-    hold: u64,
-) -> Refusal {
-    let body = Body::ErasureDeferred(v1::ErasureDeferred {
-        command: Some(command.signed.clone()),
-        hold_id: hold,
-    });
-    let recorded = ledger.log.append(writes, EntryDraft::of(body));
-    Refusal::ErasureDeferred { hold, recorded }
+fn deferral(action: &Action, hold: u64, recorded: EntryIndex) -> Refusal {
+    if action.is_standing_erasure() {
+        Refusal::ErasureWaits { hold, recorded }
+    } else {
+        Refusal::ErasureDeferred { hold, recorded }
+    }
 }
 
 /// Returns the original refusal of an erasure deferred by entry `at`, so that a caller who retries
@@ -325,10 +398,7 @@ pub(crate) fn deferred_by(
 
     Ok(
         match ledger.log.core(writes, at)?.and_then(|core| core.body) {
-            Some(Body::ErasureDeferred(deferred)) => Some(Refusal::ErasureDeferred {
-                hold: deferred.hold_id,
-                recorded: at,
-            }),
+            Some(Body::ErasureDeferred(deferred)) => Some(deferral(action, deferred.hold_id, at)),
             _ => None,
         },
     )

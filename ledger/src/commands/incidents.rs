@@ -31,7 +31,7 @@ commands! { |ledger, writes, context|
     PlaceHold(request) of Owner::of_target(request.target.as_ref()), changes NoSigner =>
         place(ledger, writes, request, context.index);
     [2 Responder from 1] ReleaseHold(request) of OfHold(request.hold_id), changes NoSigner =>
-        release(writes, request, context.index);
+        release(ledger, writes, request, context.index);
 }
 
 /// Maximum containments per incident.
@@ -188,7 +188,7 @@ fn step(stage: IncidentStage, index: EntryIndex, now: UnixNanos, note: String) -
 /// Attaches containments of the tenant that began without the incident: by a rule, or before it was
 /// opened.
 fn include(
-    writes: &WriteSet<'_>,
+    writes: &mut WriteSet<'_>,
     row: &mut IncidentRow,
     tenant: &str,
     containments: &[u64],
@@ -218,6 +218,24 @@ fn include(
             .into());
         }
         row.containments.push(*id);
+    }
+
+    // Only now, because a refused command changes nothing.
+    Ok(containments
+        .iter()
+        .try_for_each(|id| keep_hold(writes, *id))?)
+}
+
+/// Makes a containment's hold outlast its release.
+fn keep_hold(writes: &mut WriteSet<'_>, containment: u64) -> Result<(), StoreFault> {
+    let key = containment.to_be_bytes();
+    let case = writes.read::<CaseRow>(Table::ContainmentCases, &key)?;
+    if let Some(case) = case.filter(|case| case.own_hold != 0) {
+        let linked = CaseRow {
+            own_hold: 0,
+            ..case
+        };
+        writes.put(Table::ContainmentCases, key, &linked);
     }
     Ok(())
 }
@@ -300,6 +318,7 @@ fn place(
 
 /// Releases a hold. Data covered by another hold stays held.
 fn release(
+    ledger: &mut Ledger,
     writes: &mut WriteSet<'_>,
     request: &v1::ReleaseHold,
     index: EntryIndex,
@@ -310,9 +329,8 @@ fn release(
         );
     }
 
-    let key = request.hold_id.to_be_bytes().to_vec();
     let name = request.hold_id.to_string();
-    let Some(mut row) = writes.read::<HoldRow>(Table::Holds, &key)? else {
+    let Some(row) = writes.read::<HoldRow>(Table::Holds, &request.hold_id.to_be_bytes())? else {
         return Err(Refusal::UnknownSubject { what: "hold", name }.into());
     };
     if row.released_by.is_some() {
@@ -324,14 +342,34 @@ fn release(
         .into());
     }
 
-    row.released_by = Some(index.0);
-    listed(&row, ListState::Open, request.hold_id).leave(writes);
-    listed(&row, ListState::Closed, request.hold_id).enter(writes, &[]);
-    writes.put(Table::Holds, key, &row);
-    if let Some(target) = &row.target {
-        holds::end(writes, target, request.hold_id);
-    }
+    end_hold(ledger, writes, (request.hold_id, row), index);
     Ok(())
+}
+
+/// Returns a hold if it is in force.
+pub(crate) fn hold_in_force(
+    writes: &WriteSet<'_>,
+    id: u64,
+) -> Result<Option<(u64, HoldRow)>, StoreFault> {
+    let row = writes.read::<HoldRow>(Table::Holds, &id.to_be_bytes())?;
+    Ok(row.filter(|it| it.released_by.is_none()).map(|it| (id, it)))
+}
+
+/// Ends a hold in force by the command that becomes entry `index`.
+pub(crate) fn end_hold(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_>,
+    (id, mut row): (u64, HoldRow),
+    index: EntryIndex,
+) {
+    row.released_by = Some(index.0);
+    listed(&row, ListState::Open, id).leave(writes);
+    listed(&row, ListState::Closed, id).enter(writes, &[]);
+    writes.put(Table::Holds, id.to_be_bytes(), &row);
+    if let Some(target) = &row.target {
+        holds::end(writes, target, id);
+    }
+    ledger.ended_hold = Some(id);
 }
 
 impl IncidentRow {

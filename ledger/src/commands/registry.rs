@@ -1,10 +1,10 @@
 //! The registry of collectors, agents, operators, role grants and cosigning nodes.
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 
 use crate::commands::owner::Owner::{self, NoTenant, Tenant};
 use crate::commands::passkeys;
-use crate::commands::spec::commands;
+use crate::commands::spec::{check_reason, commands};
 use crate::commands::token_keys;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::{REASON_BYTES_MAX, SIGNER_ID_BYTES_MAX};
@@ -31,7 +31,9 @@ commands! { |ledger, writes, context|
     [1 Registrar from 1]
     RegisterCollector(request) of Tenant(&request.tenant_id),
     changes Collector(&request.collector_id) =>
-        register_collector(writes, request, context.index);
+        register_collector(writes, request, context.index, ledger.log.version);
+    [1 Registrar from 7] SetPrivacyCheck(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        set_privacy_check(writes, request);
     [1 Registrar from 1]
     RevokeCollector(request) of NoTenant, changes Collector(&request.collector_id) =>
         revoke_collector(writes, &request.collector_id, context.index);
@@ -60,16 +62,22 @@ fn register_collector(
     writes: &mut WriteSet<'_>,
     registration: &v1::RegisterCollector,
     index: EntryIndex,
+    version: u32,
 ) -> Result<(), ApplyError> {
     check_registration(registration)?;
 
     let key = key::text(&registration.collector_id);
-    let row = CollectorRow {
+    let mut row = CollectorRow {
         registration: Some(registration.clone()),
         valid_from: index.0,
         revoked_at: None,
+        privacy_check: Feature::PrivacyCheck.is_in(version),
+        follows_key_list: Feature::PseudonymKeys.is_in(version),
     };
     if let Some(known) = writes.read::<CollectorRow>(Table::Collectors, &key)? {
+        row.privacy_check = known.privacy_check;
+        row.follows_key_list = known.follows_key_list;
+
         // A collector cannot change tenants, because its lanes and receipts belong to the tenant.
         if known
             .registration
@@ -84,6 +92,27 @@ fn register_collector(
         }
     }
 
+    writes.put(Table::Collectors, key, &row);
+    Ok(())
+}
+
+fn set_privacy_check(
+    writes: &mut WriteSet<'_>,
+    request: &v1::SetPrivacyCheck,
+) -> Result<(), ApplyError> {
+    check_reason(&request.reason)?;
+
+    let key = key::text(&request.collector_id);
+    let is_of_tenant = |row: &CollectorRow| {
+        let registration = row.registration.as_ref();
+        registration.is_some_and(|it| it.tenant_id == request.tenant_id)
+    };
+    let known = writes.read::<CollectorRow>(Table::Collectors, &key)?;
+    let Some(mut row) = known.filter(is_of_tenant) else {
+        return Err(unknown("collector of the tenant", &request.collector_id).into());
+    };
+
+    row.privacy_check = request.enabled;
     writes.put(Table::Collectors, key, &row);
     Ok(())
 }

@@ -24,6 +24,7 @@ use openings::{original_response, remember_opening};
 use super::requests::{self, RequestMatch};
 use crate::commands::containment;
 use crate::commands::holds;
+use crate::commands::pseudonym_keys;
 use crate::crypto::hash::Hash;
 use crate::events::collector_memory;
 use crate::events::decision;
@@ -342,6 +343,15 @@ impl BatchApplier<'_> {
         let request = requests::find(&ledger.log, writes, event)?;
         let mut observed = facts::observe(ledger, writes, event, &agent, session)?;
         observed.has_other_keys = collector_memory::note_keys(writes, collector_id, event)?;
+        if let Some(mark) = &event.filtered {
+            let collector = self.collector.registration;
+            observed.has_other_keys |= pseudonym_keys::record_use(
+                writes,
+                collector,
+                &mark.pseudonym_key,
+                ledger.log.next(),
+            )?;
+        }
         if has_effective_identities {
             // The credential that the decision states counts for holds and containments too.
             let inherited = &observed.inherited.credential_id;
@@ -451,7 +461,9 @@ impl BatchApplier<'_> {
             event_leaf: prepared.leaf.0.to_vec(),
             event_bytes: prepared.bytes,
             reason: reason.into(),
-            field: if has_details {
+            field: if prepared.is_withheld() {
+                prepared.private_field.clone()
+            } else if has_details {
                 field.to_owned()
             } else {
                 String::new()
@@ -630,8 +642,14 @@ pub(crate) fn open_lane(
     writes.put(Table::Quotas, key::text(open.collector()), &quota);
     remember_opening(writes, open, &response);
 
+    // Nodes that do not know the key's field drop it.
+    let mut request = open.request.clone();
+    request.strip_later_fields(ledger.log.version);
+    let named = &request.pseudonym_key;
+    pseudonym_keys::record_use(writes, collector.registration, named, ledger.log.next())?;
+
     let body = v1::LaneOpened {
-        request: Some(open.request.clone()),
+        request: Some(request),
         epoch: response.epoch,
     };
     ledger

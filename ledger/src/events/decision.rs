@@ -20,6 +20,7 @@ use v1::{AgentState, ContainmentAction, FindingKind, TargetKind, Verdict};
 
 use crate::commands::approvals::{ApprovalRequest, ApprovalStatus};
 use crate::commands::containment::{self, Coverage};
+use crate::commands::exceptions;
 use crate::crypto::hash::Hash;
 use crate::events::facts::Observation;
 use crate::events::loss_reports;
@@ -126,6 +127,7 @@ pub(crate) fn decide(
     }
 
     Ok(v1::Decision {
+        exceptions_digest: exceptions::digest_for(writes, &event.tenant_id, &builder.findings)?,
         relations,
         verdict: verdict.into(),
         findings: builder.findings,

@@ -213,6 +213,7 @@ fn other_keys(body: &Body, mut found: impl FnMut(Dimension, &str, Value<'_>)) {
         | Body::StateCommitment(_)
         | Body::AccessRecorded(_)
         | Body::ErasureDeferred(_)
+        | Body::ErasureCarriedOut(_)
         | Body::LogEnded(_)
         | Body::InheritedCollector(_)
         | Body::InheritedPasskey(_) => (),

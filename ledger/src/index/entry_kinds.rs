@@ -179,6 +179,7 @@ pub(crate) fn kind_of_other(core: &v1::EntryCore) -> Option<(String, EntryKind)>
     let (named, kind) = match core.body.as_ref()? {
         Body::Command(signed) => of_command(signed)?,
         Body::ErasureDeferred(deferred) => of_command(deferred.command.as_ref()?)?,
+        Body::ErasureCarriedOut(_) => (String::new(), EntryKind::Change),
         Body::Containment(change) => (
             change.targets.first()?.tenant_id.clone(),
             EntryKind::Containment,

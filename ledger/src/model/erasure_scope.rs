@@ -9,7 +9,7 @@ use crate::model::subject::Subject;
 use crate::storage::key;
 
 /// Begins the keys of rows that are not about a data subject. No tenant is this long.
-const NO_SUBJECT: [u8; 2] = [u8::MAX; 2];
+pub(crate) const NO_SUBJECT: [u8; 2] = [u8::MAX; 2];
 /// The key of the row that holds the entry which raised the apply version to 3.
 pub(crate) const UPGRADE_KEY: [u8; 3] = [u8::MAX, u8::MAX, 0];
 
@@ -67,7 +67,13 @@ impl ErasureScope {
                 digest: digest.clone(),
             })
         });
+        let quotes = command.quotes.iter().map(|quote| Self::Content {
+            tenant: tenant(),
+            session: quote.session_id.clone(),
+            digest: quote.digest.clone(),
+        });
         contents
+            .chain(quotes)
             .chain([Self::Entry {
                 tenant: tenant(),
                 index: EntryIndex(command.entry_index),

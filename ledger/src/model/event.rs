@@ -177,7 +177,7 @@ type Check = fn(&v1::Event) -> bool;
 
 /// The checks in order, each with its field and requirement. Field names are recorded in entries,
 /// so changing a name or the order needs a new apply version.
-const PARTS: [(&str, Check); 23] = [
+const PARTS: [(&str, Check); 24] = [
     ("event_id: 16 bytes", |event| event.event_id.len() == 16),
     ("tenant_id: an id", |event| is_identifier(&event.tenant_id)),
     ("vantage: one of the contract's", |event| {
@@ -272,6 +272,10 @@ const PARTS: [(&str, Check); 23] = [
         "request: a kind that fits the body, a key of 16 bytes and a fingerprint of 32",
         is_well_formed_request,
     ),
+    ("filtered: a fingerprint of 4 bytes, or none", |event| {
+        let mark = event.filtered.as_ref();
+        mark.is_none_or(|mark| matches!(mark.pseudonym_key.len(), 0 | 4))
+    }),
 ];
 
 /// Returns the first invalid part of an event with its requirement; `None` if all are valid. An id

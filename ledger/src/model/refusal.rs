@@ -258,6 +258,17 @@ pub enum Refusal {
         /// The entry that records the request.
         recorded: EntryIndex,
     },
+    /// A hold defers a standing erasure.
+    #[error(
+        "hold {hold} covers some of the payloads, so nothing is erased yet. Entry {recorded} keeps \
+         the order, and the ledger carries it out when its last hold ends"
+    )]
+    ErasureWaits {
+        /// The hold, or the first of them.
+        hold: u64,
+        /// The entry that records the order.
+        recorded: EntryIndex,
+    },
     /// The requested retention is below the minimum.
     #[error("the retention in days must be at least {floor}, not {days}")]
     BelowRetentionFloor {

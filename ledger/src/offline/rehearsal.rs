@@ -210,7 +210,7 @@ impl Rehearsal {
             collector_id: tenant.to_owned(),
             lane: 0,
             nonce: vec![0; 16],
-            signature: Vec::new(),
+            ..Default::default()
         };
         self.apply(PreparedItem::OpenLane(PreparedOpenLane {
             log: 0,

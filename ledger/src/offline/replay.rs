@@ -288,6 +288,7 @@ impl<S: WritableStore> Replay<S> {
                     bytes: rejection.event_bytes,
                     exact: rejected,
                     sealed_session: rejection.session_id,
+                    private_field: rejection.field,
                 };
                 return self.push_event(index, time, rejection.at, event, exact);
             }
@@ -364,6 +365,7 @@ impl<S: WritableStore> Replay<S> {
             }
             // The previous submission already produced this entry.
             Body::Containment(_)
+            | Body::ErasureCarriedOut(_)
             | Body::LogEnded(_)
             | Body::InheritedCollector(_)
             | Body::InheritedPasskey(_) => {

@@ -12,7 +12,7 @@ use prost::Message;
 
 use crate::limits::{APPLY_VERSION, REASON_BYTES_MAX};
 use crate::model::refusal::Refusal;
-use crate::prepare::PreparedItem;
+use crate::prepare::{PreparedEvent, PreparedItem};
 
 /// Returns the first version that accepts an item other than a command.
 fn needed(item: &PreparedItem) -> u32 {
@@ -33,6 +33,9 @@ fn needed(item: &PreparedItem) -> u32 {
             | AccessKind::EvidenceExport
             | AccessKind::PayloadRead => 1,
         },
+        PreparedItem::Batch(batch) if batch.events.iter().any(PreparedEvent::is_withheld) => {
+            Feature::PrivacyCheck.version()
+        }
         // Each command declares its own version.
         PreparedItem::Command(_)
         | PreparedItem::Batch(_)

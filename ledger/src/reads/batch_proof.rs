@@ -208,6 +208,7 @@ fn event_leaf(entry: Bytes) -> Option<Hash> {
         | Body::StateCommitment(_)
         | Body::AccessRecorded(_)
         | Body::ErasureDeferred(_)
+        | Body::ErasureCarriedOut(_)
         | Body::LogEnded(_)
         | Body::InheritedCollector(_)
         | Body::InheritedPasskey(_) => None,

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use proofline_proto::{feature::Feature, v1};
 use v1::command::Action;
 
-use crate::commands::{check_signers, erasure, holds};
+use crate::commands::erasure::standing;
+use crate::commands::{check_signers, erasure, holds, incidents};
 use crate::entry;
 use crate::ids::EntryIndex;
 use crate::index::entry_keys::ParsedEntry;
@@ -15,8 +16,9 @@ use crate::limits::{APPLY_VERSION, ERASED_SESSIONS_MAX};
 use crate::model::apply_error::ApplyError;
 use crate::model::subject::Subject;
 use crate::prepare::PreparedCommand;
+use crate::state::log::Log;
 use crate::storage::key;
-use crate::storage::row::{self, HeadRow, SessionRow, SpawnsRow};
+use crate::storage::row::{self, CaseRow, HeadRow, SessionRow, SpawnsRow};
 use crate::storage::scan::each_row_under;
 use crate::storage::store::{Row, Store, StoreFault, Table};
 use crate::storage::writes::{RowCache, WriteSet};
@@ -70,6 +72,34 @@ pub fn with_sub_agents(
         found.extend(has_begun.then_some(id));
     }
     Ok((found.len() <= ERASED_SESSIONS_MAX).then_some(found))
+}
+
+/// Returns the hold that a release would end, and the erasures that would follow.
+///
+/// # Errors
+///
+/// [`StoreFault`] when the store fails.
+pub fn preview_release(
+    store: &impl Store,
+    request: v1::PreviewReleaseRequest,
+) -> Result<v1::PreviewReleaseResponse, StoreFault> {
+    let mut memory = RowCache::default();
+    let mut writes = WriteSet::new(store, &mut memory);
+    let case_key = request.containment_id.to_be_bytes();
+    let case = writes.read::<CaseRow>(Table::ContainmentCases, &case_key)?;
+    let id = case.map_or(request.hold_id, |case| case.own_hold);
+
+    let hold = incidents::hold_in_force(&writes, id)?;
+    let Some(target) = hold.and_then(|(_, row)| row.target) else {
+        return Ok(v1::PreviewReleaseResponse::default());
+    };
+    holds::end(&mut writes, &target, id);
+
+    Ok(v1::PreviewReleaseResponse {
+        hold_id: id,
+        erasures: standing::due_after(&Log::open(store)?, &writes, id)?,
+        expiring: Vec::new(),
+    })
 }
 
 /// Returns a hold that covers what a command erases, and that the log's apply version would

@@ -30,6 +30,8 @@ use crate::storage::row::{
 use crate::storage::scan;
 use crate::storage::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
+pub use crate::commands::exceptions::{exceptions_by_digest, exceptions_in_force, exceptions_of};
+pub use crate::commands::pseudonym_keys::pseudonym_keys;
 pub use crate::entry::{entries, entry};
 pub use agents::agents;
 pub use approval_wait::over_by;
@@ -235,7 +237,13 @@ pub fn collector_head(
         Some(last) => lanes::committed_at(store, collector, lane, last)?,
         None => 0,
     };
+
+    let registered: CollectorRow =
+        row::read(store, Table::Collectors, &key::text(collector))?.unwrap_or_default();
+    let tenant = registered.registration.map(|it| it.tenant_id);
     Ok(v1::GetCollectorHeadResponse {
+        pseudonym_keys: tenant.map(|it| pseudonym_keys(store, &it)).transpose()?,
+        predates_key_list: !registered.follows_key_list,
         last_committed_unix_ns,
         epoch: row.epoch,
         last: row.last,
@@ -273,6 +281,7 @@ fn collector_summary(row: CollectorRow) -> v1::CollectorSummary {
         registration: row.registration,
         valid_from_index: row.valid_from,
         revoked_at_index: row.revoked_at.unwrap_or(0),
+        privacy_check: row.privacy_check,
     }
 }
 

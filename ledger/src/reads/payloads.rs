@@ -7,6 +7,7 @@ use proofline_proto::{content, v1};
 use thiserror::Error;
 use v1::entry_core::Body;
 
+use crate::commands::erasure::standing;
 pub use crate::commands::erasure::{erasure_of_entry, retention_floor};
 use crate::commands::holds;
 use crate::entry;
@@ -16,7 +17,7 @@ use crate::limits::{APPLY_VERSION, OWNERS_PER_EVENT_MAX};
 use crate::model::erasure_scope::ErasureScope;
 use crate::model::event::facts_tenant;
 use crate::model::subject::Subject;
-pub use crate::reads::erasure_scope::{overlooked_hold, with_sub_agents};
+pub use crate::reads::erasure_scope::{overlooked_hold, preview_release, with_sub_agents};
 use crate::reads::listing;
 use crate::storage::key;
 use crate::storage::row::{self, ErasureRow, HoldRow, RetentionRow, decode};
@@ -288,21 +289,6 @@ impl CommittedPayload {
         Ok(covering.into_iter().min_by_key(|erasure| erasure.index))
     }
 
-    /// Like [`Self::erased_by`], with the payload's own data subject. `None` for a payload without
-    /// one, which is never stored.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
-    pub fn erased(&self, store: &impl Store) -> Result<Option<Erasure>, StoreFault> {
-        let found = self.erased_by(store)?.zip(self.subject.clone());
-        Ok(found.map(|(erasure, subject)| Erasure {
-            ordinal: 0,
-            index: erasure.index,
-            committed: erasure.committed,
-            subject,
-        }))
-    }
-
     /// Returns the time from which its retention counts: that of its entry, or that of the repair
     /// if the entry is misdated.
     ///
@@ -362,67 +348,19 @@ pub enum RetentionStatus {
     Past,
 }
 
-/// An erasure that was granted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Erasure {
-    /// Its ordinal among all erasures, from 1.
-    pub ordinal: u64,
-    /// Its entry. It erases the payloads that earlier entries committed to.
-    pub index: EntryIndex,
-    /// When it was committed.
-    pub committed: UnixNanos,
-    /// The erased subject.
-    pub subject: Subject,
-}
-
-impl Erasure {
-    fn of(ordinal: u64, row: ErasureRow) -> Self {
-        let subject = Subject {
-            tenant: row.tenant_id,
-            issuer: row.issuer,
-            subject: row.subject,
-        };
-        Self {
-            ordinal,
-            index: EntryIndex(row.index),
-            committed: UnixNanos(row.at_unix_ns),
-            subject,
-        }
-    }
-}
-
-/// Returns the latest erasure of a subject. Its ordinal is not looked up and is 0.
+/// Returns the entry from which the encryption key for a subject's payload in an entry is in use:
+/// that of the newest order before it. An order destroys only the keys from before itself.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn erasure(store: &impl Store, subject: &Subject) -> Result<Option<Erasure>, StoreFault> {
-    Ok(
-        row::read::<ErasureRow>(store, Table::Erasures, &subject.key())?
-            .map(|row| Erasure::of(0, row)),
-    )
-}
-
-/// Returns the erasures of subjects after the ordinal `after`, in log order.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
-pub fn erasures(
+pub fn key_generation(
     store: &impl Store,
-    mut after: u64,
-    limit: usize,
-) -> Result<Vec<Erasure>, StoreFault> {
-    let mut found = Vec::new();
-    while found.len() < limit {
-        let page = erasure_log(store, after, limit - found.len())?;
-        let Some((last, _)) = page.last() else { break };
-        after = *last;
-        found.extend(
-            page.into_iter()
-                .filter(|(_, row)| row.payloads.is_none())
-                .map(|(ordinal, row)| Erasure::of(ordinal, row)),
-        );
-    }
-    Ok(found)
+    subject: &Subject,
+    entry: EntryIndex,
+) -> Result<u64, StoreFault> {
+    let erased = row::read::<ErasureRow>(store, Table::Erasures, &subject.key())?;
+    let waiting = standing::newest_before(store, subject, entry)?;
+    Ok(erased.map_or(0, |row| row.index).max(waiting))
 }
 
 /// Lists the erasures of a tenant among the next thousand of all tenants.
@@ -461,8 +399,10 @@ pub fn erasures_of_tenant(
 pub struct ScopeErasure {
     /// What was erased.
     pub scope: ErasureScope,
-    /// The entry of the erasure.
+    /// The entry that carried it out.
     pub index: EntryIndex,
+    /// The entry with its signed command: the same one, unless a hold had deferred it.
+    pub order: EntryIndex,
     /// When it was committed.
     pub committed: UnixNanos,
     /// The entries whose payloads it covers.
@@ -471,11 +411,12 @@ pub struct ScopeErasure {
 
 impl ScopeErasure {
     fn of(scope: ErasureScope, row: &ErasureRow) -> Self {
-        let index = EntryIndex(row.index);
+        let order = EntryIndex(row.index);
         Self {
-            entries: scope.covered(index, row.owners_from.unwrap_or(0)),
+            entries: scope.covered(order, row.owners_from.unwrap_or(0)),
             scope,
-            index,
+            index: row.carried_out_by.map_or(order, EntryIndex),
+            order,
             committed: UnixNanos(row.at_unix_ns),
         }
     }
@@ -506,7 +447,11 @@ pub fn scope_erasures(
     limit: usize,
 ) -> Result<Vec<(u64, Vec<ScopeErasure>)>, StoreFault> {
     let erased = |row: ErasureRow| {
-        let subject = || Erasure::of(0, row.clone()).subject;
+        let subject = || Subject {
+            tenant: row.tenant_id.clone(),
+            issuer: row.issuer.clone(),
+            subject: row.subject.clone(),
+        };
         let scopes = match (&row.payloads, row.owners_from) {
             (Some(command), _) => ErasureScope::of_command(command),
             (None, Some(_)) => vec![

@@ -6,13 +6,16 @@
 //!
 //! Invariant: an exception lifts no denial, and covers no call of which a part is unknown.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
 use cedar_policy::{ActionConstraint, Policy, PrincipalConstraint, ResourceConstraint};
 use proofline_proto::risk::{EXCEPTION_PREFIX, ROUTINE_STEP, Risk, TAG_PREFIX};
 use proofline_proto::{units::DAY_NS, v1};
 
 use super::annotations::{APPROVER, annotation, is_rule_id};
 use super::input::RuleInput;
-use super::{Consequence, FireReason, FiredRule, Mode, Rule, RuleFault, RuleSet};
+use super::{Consequence, FireReason, FiredRule, Mode, Rule, RuleFault, RuleProblem, RuleSet};
 use crate::ids::UnixNanos;
 
 const ANNOTATIONS: [&str; 8] = [
@@ -159,6 +162,73 @@ impl Rule {
 }
 
 impl RuleSet {
+    /// Returns the shared rules followed by these exceptions of tenants. The digest stays.
+    ///
+    /// # Errors
+    /// If an id is used twice, or they take the set over a limit.
+    pub fn with_exceptions(&self, own: &[v1::TenantExceptions]) -> Result<Self, Vec<RuleProblem>> {
+        let shared = self.text.get(..self.shared_bytes).unwrap_or(&self.text);
+        let texts = own.iter().map(|it| it.exceptions.as_str());
+        let text = Vec::from_iter([shared].into_iter().chain(texts)).join("\n\n");
+
+        // The problems of the newest version are the ones to fix.
+        let parsed = Self::parse(&text)
+            .or_else(|problems| Self::parse_activated(&text).map_err(|_| problems))?;
+        Ok(Self {
+            shared_bytes: self.shared_bytes,
+            digest: self.digest,
+            ..parsed
+        })
+    }
+
+    /// Like [`Self::with_exceptions`], but parses nothing if there are none to add.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn adding(self, own: &[v1::TenantExceptions]) -> Result<Self, Vec<RuleProblem>> {
+        if own.is_empty() {
+            Ok(self)
+        } else {
+            self.with_exceptions(own)
+        }
+    }
+
+    /// Returns the text without its exceptions, and the exceptions of each tenant. Each takes along
+    /// the comments directly above it and after it, which may say what it is for.
+    #[must_use]
+    pub fn split_exceptions(&self) -> (String, BTreeMap<String, String>) {
+        let mut shared = String::new();
+        let mut tenants = BTreeMap::<String, String>::new();
+        let mut copied = 0;
+
+        for (id, span) in self.spans() {
+            let Some(tenant) = self.tenant_of(id) else {
+                continue;
+            };
+            let span = with_comments(&self.text, span);
+            let start = span.start.max(copied);
+            shared.extend(self.text.get(copied..start));
+            copied = span.end;
+
+            let own = tenants.entry(tenant.to_owned()).or_default();
+            own.extend(self.text.get(start..span.end).map(str::trim));
+            own.push('\n');
+        }
+
+        shared.extend(self.text.get(copied..));
+        if !tenants.is_empty() {
+            shared = format!("{}\n", shared.trim_end());
+        }
+        (shared, tenants)
+    }
+
+    /// Returns the tenant of an exception; `None` for a rule.
+    #[must_use]
+    pub fn tenant_of(&self, id: &str) -> Option<&str> {
+        let exception = self.exceptions.iter().find(|it| it.id == id)?;
+        Some(&exception.tenant)
+    }
+
     /// Returns the rules that fire at a time. Exceptions take the place of those that they waive.
     pub(crate) fn fired_at(&self, input: RuleInput<'_>, now: UnixNanos) -> Vec<FiredRule<'_>> {
         let mut fired = self.fired(input);
@@ -203,6 +273,19 @@ impl RuleSet {
         let covering: Vec<_> = risks.map(mildest).collect::<Option<_>>()?;
         (!covering.is_empty() && is_coverable(facts)).then_some(covering)
     }
+}
+
+/// Extends a statement over the comment lines directly above it, and a comment in its last line.
+fn with_comments(text: &str, statement: Range<usize>) -> Range<usize> {
+    let (before, _) = text.split_at(statement.start);
+    let (_, after) = text.split_at(statement.end);
+    let is_comment = |line: &&str| line.trim_start().starts_with("//");
+
+    let before = before.trim_end_matches([' ', '\t']);
+    let above = before.split_inclusive('\n').rev().take_while(is_comment);
+    let rest_of_line = after.lines().next().filter(is_comment);
+    before.len() - above.map(str::len).sum::<usize>()
+        ..statement.end + rest_of_line.map_or(0, str::len)
 }
 
 /// Returns whether a call was read whole, and untrusted text cannot have chosen its targets.

@@ -64,6 +64,12 @@ pub(crate) enum Set {
     OpenPrompts = 28,
     /// One row without a member: the ordinal from which each person's sessions are listed.
     PersonSessionsFrom = 29,
+    /// One row without a member: the fingerprints of a tenant's pseudonym keys.
+    PseudonymKeys = 30,
+    /// One row without a member: a tenant's exceptions in force.
+    Exceptions = 31,
+    /// Every set of exceptions that a tenant has had, by its digest.
+    ExceptionHistory = 32,
 }
 
 /// Returns whether the set with this number has its rows under a session's scope.

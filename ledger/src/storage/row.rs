@@ -104,6 +104,12 @@ pub(crate) struct CollectorRow {
     pub(crate) valid_from: u64,
     #[prost(uint64, optional, tag = "3")]
     pub(crate) revoked_at: Option<u64>,
+    /// The leader checks its events for secrets and addresses.
+    #[prost(bool, tag = "4")]
+    pub(crate) privacy_check: bool,
+    /// It was first registered when the ledger listed pseudonym keys.
+    #[prost(bool, tag = "5")]
+    pub(crate) follows_key_list: bool,
 }
 
 /// A row of [`Table::Quotas`].
@@ -295,6 +301,9 @@ pub(crate) struct CaseRow {
     /// The issuers of the tokens among the targets.
     #[prost(btree_map = "string, string", tag = "11")]
     pub(crate) issuers: BTreeMap<String, String>,
+    /// Its own hold, while that may end with its release; 0 once an incident is linked to it.
+    #[prost(uint64, tag = "12")]
+    pub(crate) own_hold: u64,
 }
 
 /// A row of [`Table::Outlets`].
@@ -456,9 +465,10 @@ pub(crate) struct ErasureRow {
     pub(crate) issuer: String,
     #[prost(string, tag = "3")]
     pub(crate) subject: String,
-    /// The entry.
+    /// The entry with the signed command. The payloads of earlier entries are erased.
     #[prost(uint64, tag = "4")]
     pub(crate) index: u64,
+    /// When it was carried out.
     #[prost(fixed64, tag = "5")]
     pub(crate) at_unix_ns: u64,
     /// From apply version 3 on, for a subject: the first entry whose owners count.
@@ -467,6 +477,9 @@ pub(crate) struct ErasureRow {
     /// In [`Table::ErasureLog`], instead of a subject: the command, without its ground.
     #[prost(message, optional, tag = "7")]
     pub(crate) payloads: Option<v1::ErasePayloads>,
+    /// The entry that carried it out, if a hold had deferred it.
+    #[prost(uint64, optional, tag = "8")]
+    pub(crate) carried_out_by: Option<u64>,
 }
 
 /// A row of [`Table::Retention`].

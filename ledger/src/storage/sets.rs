@@ -225,6 +225,21 @@ pub(crate) fn tenant_keys(tenant: &str) -> RowKey {
     prefix(Set::TenantKeys, &key::text(tenant))
 }
 
+/// The key of the fingerprints of a tenant's pseudonym keys.
+pub(crate) fn pseudonym_keys(tenant: &str) -> RowKey {
+    prefix(Set::PseudonymKeys, &key::text(tenant))
+}
+
+/// The key of a tenant's exceptions in force.
+pub(crate) fn exceptions(tenant: &str) -> RowKey {
+    prefix(Set::Exceptions, &key::text(tenant))
+}
+
+/// The key of the exceptions with a digest.
+pub(crate) fn exceptions_by_digest(digest: &[u8]) -> RowKey {
+    prefix(Set::ExceptionHistory, digest)
+}
+
 /// The key of the keys that may sign a tenant's access tokens.
 pub(crate) fn token_keys(tenant: &str) -> RowKey {
     prefix(Set::TokenKeys, &key::text(tenant))

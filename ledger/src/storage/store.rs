@@ -224,8 +224,8 @@ tables! {
     /// Tenant, issuer, subject, and a target linked to the subject's payloads -> nothing. Also the
     /// same for a session.
     SubjectTies = 56 "subject_ties" Digested Absent Held Inherited;
-    /// An erasure scope -> its newest erasure. Also one row: the entry that raised the apply
-    /// version to 3.
+    /// An erasure scope -> its newest erasure. Also the deferred erasures, and one row: the entry
+    /// that raised the apply version to 3.
     Erasures = 57 "erasures" Digested Absent Read Inherited;
     /// Ordinal of an erasure, from 1 -> the erasure.
     ErasureLog = 58 "erasure_log" Omitted Present Read Inherited;

@@ -36,6 +36,7 @@ fn release(containment_id: u64) -> Action {
         containment_id,
         reason: "looked into".to_owned(),
         incident_id: String::new(),
+        ..Default::default()
     })
 }
 

@@ -48,6 +48,7 @@ pub fn erase(subject: &str) -> Action {
         issuer,
         subject: subject.to_owned(),
         ground: "asked for".to_owned(),
+        ..Default::default()
     })
 }
 
@@ -84,7 +85,7 @@ fn subject(name: &str) -> Subject {
 }
 
 fn erased(world: &World, name: &str) -> Option<u64> {
-    payloads::erasure(&world.store, &subject(name))
+    payloads::scope_erasure(&world.store, ErasureScope::Subject(subject(name)))
         .unwrap()
         .map(|erasure| erasure.index.0)
 }
@@ -138,10 +139,10 @@ fn erasure_needs_registrars_ground_and_payloads() {
         (Some(index), None)
     );
     let later = world.command(&[ALICE, BOB], erase("u-1")).unwrap();
-    let log = payloads::erasures(&world.store, 0, 10).unwrap();
+    let log = payloads::scope_erasures(&world.store, 0, 10).unwrap();
     assert_eq!(
         log.iter()
-            .map(|it| (it.ordinal, it.index.0))
+            .map(|it| (it.0, it.1[0].index.0))
             .collect::<Vec<_>>(),
         [(1, index), (2, later)]
     );
@@ -149,7 +150,10 @@ fn erasure_needs_registrars_ground_and_payloads() {
         (erased(&world, "u-1"), world.ledger.erasures()),
         (Some(later), 2)
     );
-    assert_eq!(payloads::erasures(&world.store, 1, 10).unwrap().len(), 1);
+    assert_eq!(
+        payloads::scope_erasures(&world.store, 1, 10).unwrap().len(),
+        1
+    );
 }
 
 #[test]
@@ -444,8 +448,8 @@ fn erasures_and_deferrals_replay_identically() {
     let (ledger, store) = replay.finish().unwrap();
     assert_eq!(ledger.state_digest(), world.ledger.state_digest());
     assert_eq!(
-        payloads::erasures(&store, 0, 10).unwrap(),
-        payloads::erasures(&world.store, 0, 10).unwrap()
+        payloads::scope_erasures(&store, 0, 10).unwrap(),
+        payloads::scope_erasures(&world.store, 0, 10).unwrap()
     );
     // A deferral that holds another command than it says is none.
     let forged = world.signed_command(&[ALICE, BOB], erase("u-9"));

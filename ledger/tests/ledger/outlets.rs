@@ -260,6 +260,7 @@ fn containment_signals_subject_and_credentials() {
                 containment_id: 1,
                 reason: "r".to_owned(),
                 incident_id: String::new(),
+                ..Default::default()
             }),
         )
         .unwrap();
@@ -825,6 +826,7 @@ fn outbox_overflow_is_counted() {
             containment_id: round + 1,
             reason: "r".to_owned(),
             incident_id: String::new(),
+            ..Default::default()
         };
         world
             .command(&[RESPONDER, SECOND_RESPONDER], Action::Release(release))

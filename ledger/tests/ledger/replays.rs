@@ -449,6 +449,7 @@ impl Script {
                     containment_id: u64::from(*id),
                     reason: "looked into".to_owned(),
                     incident_id: String::new(),
+                    ..Default::default()
                 };
                 self.command(
                     &[RESPONDER, SECOND_RESPONDER],
@@ -746,7 +747,7 @@ proptest! {
         prop_assert_eq!(ledger.state_digest(), world.ledger.state_digest());
         prop_assert_eq!(ledger.log_root(), world.ledger.log_root());
         prop_assert_eq!(listed(&store), listed(&world.store));
-        let erasures = |store| proofline_ledger::payloads::erasures(store, 0, 1_000).unwrap();
+        let erasures = |store| proofline_ledger::payloads::scope_erasures(store, 0, 1_000).unwrap();
         prop_assert_eq!(erasures(&store), erasures(&world.store));
         let outlets = proofline_ledger::outlets::all(&store).unwrap();
         prop_assert_eq!(&outlets, &proofline_ledger::outlets::all(&world.store).unwrap());

@@ -88,6 +88,40 @@ pub fn change(world: &mut World, collector: &mut Collector) {
     collector.origin = world.origin();
 }
 
+fn loss_order(world: &World) -> Action {
+    let (said, size) = (commitment(world), world.ledger.tree_size());
+    let known = format!("{}\n{}\n", world.origin(), size.0 - size.start().0 + 1);
+    let loss = v1::Loss {
+        size: said.size,
+        root: world.ledger.log_root().0.to_vec(),
+        map_root: said.map_root,
+        known_checkpoint: known.into_bytes(),
+        nodes: genesis().nodes[..1].to_vec(),
+        ..Default::default()
+    };
+    Action::EndLog(v1::EndLog {
+        loss: Some(Box::new(loss)),
+        ..order(world, 100 + size.log() as u8)
+    })
+}
+
+/// Continues in a successor after the loss of a majority, and confirms the recovery.
+pub fn recover_from_loss(world: &mut World, collector: &mut Collector) {
+    let action = loss_order(world);
+    let ending = LogEnd {
+        order: world.signed_command(&[ALICE, BOB], action),
+        checkpoint: last_note(world),
+    };
+    succeed(world, ending).unwrap();
+    collector.origin = world.origin();
+
+    let reason = "checked".to_owned();
+    let confirm = Action::ConfirmRecovery(v1::ConfirmRecovery { reason });
+    world
+        .command(&[RESPONDER, SECOND_RESPONDER], confirm)
+        .unwrap();
+}
+
 /// What was decided, without the indexes, which differ. The digest covers every fact that a rule
 /// could see.
 fn decided(entries: &[Vec<u8>]) -> Vec<String> {
@@ -177,10 +211,10 @@ fn unfinished(world: &World) -> Vec<String> {
             .map(|it| it.hold_id.to_string()),
     );
     found.extend(
-        payloads::erasures(store, 0, 10_000)
+        payloads::scope_erasures(store, 0, 10_000)
             .unwrap()
             .iter()
-            .map(|it| format!("{} {:?}", it.ordinal, it.subject)),
+            .map(|it| format!("{it:?}")),
     );
     found.extend(
         payloads::retention(store, TENANT)
@@ -604,19 +638,7 @@ fn root_of(row: &v1::InheritedRow) -> Hash {
 #[test]
 fn loss_denies_all_until_responders_confirm() {
     let (mut world, mut collector) = World::with_collector();
-    let said = commitment(&world);
-    let loss = v1::Loss {
-        size: said.size,
-        root: world.ledger.log_root().0.to_vec(),
-        map_root: said.map_root,
-        known_checkpoint: format!("{ORIGIN}\n{}\n", said.size + 1).into_bytes(),
-        nodes: genesis().nodes[..1].to_vec(),
-        ..Default::default()
-    };
-    let action = Action::EndLog(v1::EndLog {
-        loss: Some(Box::new(loss)),
-        ..order(&world, 100)
-    });
+    let action = loss_order(&world);
     let mut recover = |signers| {
         let ending = LogEnd {
             order: world.signed_command(signers, action.clone()),

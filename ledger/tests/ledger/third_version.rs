@@ -18,24 +18,6 @@ use crate::{
     world::*,
 };
 
-fn raise(world: &mut World, to: u32) {
-    world
-        .command(
-            &[ALICE, BOB],
-            Action::RaiseApplyVersion(v1::RaiseApplyVersion {
-                to,
-                reason: String::new(),
-            }),
-        )
-        .unwrap();
-}
-
-fn under(version: u32) -> (World, Collector) {
-    let (mut world, collector) = World::with_collector();
-    raise(&mut world, version);
-    (world, collector)
-}
-
 fn call(session: &str, content: &str, key_ref: &str) -> v1::Event {
     v1::Event {
         payloads: vec![commitment(content.as_bytes(), key_ref)],
@@ -98,7 +80,7 @@ fn access(kind: v1::AccessKind, question: Vec<u8>) -> Item {
 
 #[test]
 fn version_2_refuses_version_3_features() {
-    let (mut world, mut collector) = under(2);
+    let (mut world, mut collector) = World::under(2);
     append(&mut world, &mut collector, call("s", "a", "owners:c-1"));
     let question = v1::SearchScope {
         tenant_id: TENANT.to_owned(),
@@ -139,7 +121,7 @@ fn version_2_refuses_version_3_features() {
         before
     );
 
-    raise(&mut world, 3);
+    world.raise(3);
     for kind in kinds {
         assert!(matches!(
             world.apply(access(kind, question.clone())),
@@ -163,9 +145,9 @@ fn version_2_refuses_version_3_features() {
 
 #[test]
 fn initiator_or_any_owner_erases_a_payload() {
-    let (mut world, mut collector) = under(2);
+    let (mut world, mut collector) = World::under(2);
     let early = append(&mut world, &mut collector, call("s", "early", "owners:c-2"));
-    raise(&mut world, 3);
+    world.raise(3);
     let [owned, other] = [("a", "owners:c-1 c-2"), ("b", "owners:c-3")]
         .map(|(text, owners)| append(&mut world, &mut collector, call("s", text, owners)));
     let by_owner = world.command(&[ALICE, BOB], erase("c-2")).unwrap();
@@ -183,7 +165,7 @@ fn initiator_or_any_owner_erases_a_payload() {
 
 #[test]
 fn session_and_entry_erasures_cover_their_scope() {
-    let (mut world, mut collector) = under(3);
+    let (mut world, mut collector) = World::under(3);
     let calls = [
         ("s", "secret"),
         ("s", "secret"),
@@ -209,11 +191,6 @@ fn session_and_entry_erasures_cover_their_scope() {
     );
 
     assert_eq!(erased_by(&world.through_snapshot(), &harmless), Some(by));
-    assert_eq!(
-        payloads::erasures(&world.store, 0, 1).unwrap(),
-        [],
-        "none is of a subject"
-    );
     let mut replay = Replay::new().unwrap();
     world
         .entries()
@@ -227,7 +204,7 @@ fn session_and_entry_erasures_cover_their_scope() {
 
 #[test]
 fn erasure_must_describe_its_target() {
-    let (mut world, mut collector) = under(3);
+    let (mut world, mut collector) = World::under(3);
     let right = of_entry(&append(&mut world, &mut collector, call("s", "a", "")));
     append(&mut world, &mut collector, call("t", "b", ""));
     for malformed in [
@@ -291,7 +268,7 @@ fn erasure_must_describe_its_target() {
 #[test]
 fn any_hold_defers_any_kind_of_erasure() {
     use TargetKind::{Agent, AgentInstance, Credential, Server, Session, Tenant};
-    let (mut world, mut collector) = under(3);
+    let (mut world, mut collector) = World::under(3);
     let mut shown = call("below", "a", "owners:c-1");
     shown.session.as_mut().unwrap().parent_session_id = "above".to_owned();
     let attribution = shown.attribution.as_mut().unwrap();
@@ -356,9 +333,9 @@ fn any_hold_defers_any_kind_of_erasure() {
 
 #[test]
 fn any_credential_hold_covers_older_sessions() {
-    let (mut world, mut collector) = under(2);
+    let (mut world, mut collector) = World::under(2);
     append(&mut world, &mut collector, call("old", "a", ""));
-    raise(&mut world, 3);
+    world.raise(3);
     append(&mut world, &mut collector, call("new", "a", ""));
     world
         .command(&[RESPONDER], hold(TargetKind::Credential, TENANT, "token"))
@@ -372,7 +349,7 @@ fn any_credential_hold_covers_older_sessions() {
 
 #[test]
 fn successor_keeps_and_extends_erasures() {
-    let (mut world, mut collector) = under(3);
+    let (mut world, mut collector) = World::under(3);
     let [before, after] =
         ["s", "t"].map(|session| append(&mut world, &mut collector, call(session, "a", "")));
     let first = order(&mut world, of_sessions(&["s"])).unwrap();
@@ -391,7 +368,7 @@ fn failed_denied_command_ran_only_in_version_3() {
         (3, "exit_code_1", true),
         (3, "blocked", false),
     ] {
-        let (mut world, mut collector) = under(version);
+        let (mut world, mut collector) = World::under(version);
         let rules = crate::deciding::rule("no-drop", "deny", "context.tool == \"drop\"")
             + &crate::deciding::alert("went-on", "context.outcome_of_denied");
         crate::deciding::activate(&mut world, &rules).unwrap();

@@ -97,6 +97,19 @@ impl World {
         (world, collector)
     }
 
+    /// Like [`Self::with_collector`], under a later apply version.
+    pub fn under(version: u32) -> (Self, Collector) {
+        let (mut world, collector) = Self::with_collector();
+        world.raise(version);
+        (world, collector)
+    }
+
+    pub fn raise(&mut self, to: u32) {
+        let reason = String::new();
+        let action = v1::command::Action::RaiseApplyVersion(v1::RaiseApplyVersion { to, reason });
+        self.command(&[ALICE, BOB], action).unwrap();
+    }
+
     pub fn origin(&self) -> String {
         Some(self.ledger.origin())
             .filter(|origin| !origin.is_empty())
@@ -296,7 +309,7 @@ impl Collector {
             collector_id: self.id.clone(),
             lane: self.lane,
             nonce: vec![self.nonce; 16],
-            signature: Vec::new(),
+            ..Default::default()
         };
         request.signature = self
             .key

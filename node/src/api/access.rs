@@ -133,6 +133,8 @@ pub enum Rpc {
     GetCertificates,
     /// `Control.ListTokenKeys`
     ListTokenKeys,
+    /// `Control.ListPseudonymKeys`
+    ListPseudonymKeys,
     /// `Browse.GetOwnRoles`
     GetOwnRoles,
     /// `Browse.FindSessions`
@@ -159,6 +161,8 @@ pub enum Rpc {
     GetErasure,
     /// `Payloads.GetRetention`
     GetRetention,
+    /// `Payloads.PreviewRelease`
+    PreviewRelease,
     /// `Cluster.ListMembers`
     ListMembers,
     /// `Cluster.AnnounceLogServer`
@@ -197,7 +201,7 @@ pub enum AccessRequirement {
 
 impl Rpc {
     /// Every procedure, in the order of the contract.
-    pub const ALL: [Self; 79] = [
+    pub const ALL: [Self; 81] = [
         Self::OpenLane,
         Self::Append,
         Self::Propose,
@@ -255,6 +259,7 @@ impl Rpc {
         Self::PutCertificates,
         Self::GetCertificates,
         Self::ListTokenKeys,
+        Self::ListPseudonymKeys,
         Self::GetOwnRoles,
         Self::FindSessions,
         Self::CountKeys,
@@ -268,6 +273,7 @@ impl Rpc {
         Self::SearchPayloads,
         Self::GetErasure,
         Self::GetRetention,
+        Self::PreviewRelease,
         Self::ListMembers,
         Self::AnnounceLogServer,
         Self::GetAdmissionInputs,
@@ -359,6 +365,8 @@ impl Rpc {
             | Self::ListOperators
             | Self::ListGrants
             | Self::ListTokenKeys
+            | Self::ListPseudonymKeys
+            | Self::PreviewRelease
             | Self::GetAdmissionInputs
             | Self::ProveSigners
             | Self::ListLossReports

@@ -29,6 +29,7 @@ mod own_entry;
 mod payloads;
 mod peer;
 mod pending_members;
+mod privacy_check;
 mod receipt;
 mod repair_survey;
 mod service;

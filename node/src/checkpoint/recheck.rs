@@ -261,6 +261,7 @@ impl SnapshotRecheck {
             }
             (v1::ContainmentChange::Released, Some(Action::Release(release)), _) => {
                 release.containment_id == change.containment_id
+                    && (release.ends_hold || change.released_hold_id == 0)
             }
             (v1::ContainmentChange::Began, None, Body::Event(_)) => is_by_rule(&cause, change),
             (v1::ContainmentChange::Extended, None, Body::Event(_)) => true,
@@ -372,7 +373,7 @@ impl SnapshotRecheck {
                 self.check_key(&request.collector_id, &request.public_key)
             }
             // Unsigned: the ledger derives it from the entries before it.
-            Body::Containment(_) | Body::LogEnded(_) => Ok(()),
+            Body::Containment(_) | Body::ErasureCarriedOut(_) | Body::LogEnded(_) => Ok(()),
             Body::InheritedCollector(collector) => {
                 match self
                     .registry

@@ -43,7 +43,7 @@ pub struct SweepResult {
 /// The progress of an erasure on this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ErasureStatus {
-    /// The newest erasure whose payloads can no longer be decrypted here; 0: none.
+    /// The newest order whose payloads can no longer be decrypted here; 0: none.
     pub by: u64,
     /// When its keys were destroyed, or its rows deleted.
     pub unix_ns: u64,
@@ -75,10 +75,11 @@ impl Vault {
             return Ok(0);
         };
 
-        // In the order of the log: the newest counts.
-        let scopes = waiting
-            .iter()
-            .flat_map(|(_, erasures)| erasures)
+        // The newest order counts, because it covers most.
+        let mut ordered = Vec::from_iter(waiting.iter().flat_map(|(_, erasures)| erasures));
+        ordered.sort_by_key(|erasure| erasure.order);
+        let scopes = ordered
+            .into_iter()
             .map(|erasure| (scope_id(&erasure.scope), erasure));
         let scopes: BTreeMap<[u8; 32], &ScopeErasure> = scopes.collect();
         let (subjects, others): (Vec<_>, Vec<_>) = scopes
@@ -92,7 +93,7 @@ impl Vault {
         }
         for (id, erasure) in &subjects {
             let done = self.erased(id)?;
-            let index = erasure.index.0.max(done.index);
+            let index = erasure.order.0.max(done.index);
             if done.index < index || done.destroyed_unix_ns == 0 {
                 self.note_erasure(&mut noted, id, index, erasure.scope.tenant())?;
                 let row = ErasedRow {
@@ -109,7 +110,7 @@ impl Vault {
         self.write(noted)?;
         for (id, erasure) in &subjects {
             self.keys
-                .destroy_before(id, erasure.index.0.max(self.erased(id)?.index))?;
+                .destroy_before(id, erasure.order.0.max(self.erased(id)?.index))?;
         }
         destroyed.put_cf(self.family(ERASED)?, THROUGH, last.to_be_bytes());
         self.write(destroyed)?;

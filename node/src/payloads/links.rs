@@ -35,7 +35,7 @@ impl Vault {
         erasure: &ScopeErasure,
     ) -> Result<(), VaultError> {
         let id = scope_id(&erasure.scope);
-        let index = erasure.index.0;
+        let index = erasure.order.0;
         if self.erased(&id)?.index >= index {
             return Ok(());
         }

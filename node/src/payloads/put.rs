@@ -137,7 +137,7 @@ impl Vault {
         }
         write.available_bytes -= bytes;
 
-        let id = self.current_key(state, subject)?;
+        let id = self.key_for(state, subject, payload.index)?;
         let key = write.keys.load_or_generate(&self.keys, id)?;
         let mut row = PlainRow {
             salt: plain.salt.clone(),
@@ -204,8 +204,13 @@ impl Vault {
         Ok(None)
     }
 
-    fn current_key(&self, state: &impl Store, subject: &Subject) -> Result<KeyId, VaultError> {
-        let known = payloads::erasure(state, subject)?.map_or(0, |erasure| erasure.index.0);
+    fn key_for(
+        &self,
+        state: &impl Store,
+        subject: &Subject,
+        entry: EntryIndex,
+    ) -> Result<KeyId, VaultError> {
+        let known = payloads::key_generation(state, subject, entry)?;
         let subject = subject_id(subject);
         Ok(KeyId {
             subject,

@@ -92,6 +92,9 @@ impl Submission {
     pub fn new(item: Item, prepared: PreparedItem) -> Self {
         let events = match &item.item {
             Some(item::Item::Batch(batch)) => batch.events.len(),
+            Some(item::Item::CheckedBatch(checked)) => {
+                checked.batch.as_ref().map_or(0, |batch| batch.events.len())
+            }
             Some(_) | None => 0,
         };
         Self {

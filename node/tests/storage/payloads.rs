@@ -109,6 +109,7 @@ impl PayloadFixture {
                 issuer: String::new(),
                 subject,
                 ground,
+                ..Default::default()
             }))
             .unwrap()
             .0

@@ -164,6 +164,7 @@ pub(crate) fn opening() -> peer::item::Item {
         lane: 0,
         nonce: vec![1; 16],
         signature: vec![],
+        ..Default::default()
     };
     open.signature = key(COLLECTOR)
         .sign(&open_lane_signed_bytes(ORIGIN, &open).unwrap())

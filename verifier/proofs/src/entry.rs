@@ -144,6 +144,7 @@ impl LogEntry {
             | Body::StateCommitment(_)
             | Body::AccessRecorded(_)
             | Body::ErasureDeferred(_)
+            | Body::ErasureCarriedOut(_)
             | Body::LogEnded(_)
             | Body::InheritedCollector(_)
             | Body::InheritedPasskey(_) => None,
@@ -258,7 +259,7 @@ fn is_later_body(body: &Body, entry: &[u8]) -> bool {
             Ok(Action::RaiseApplyVersion(raise)) => raise.to,
             Ok(_) | Err(_) => 0,
         },
-        Body::ErasureDeferred(_) => 0,
+        Body::ErasureDeferred(_) | Body::ErasureCarriedOut(_) => 0,
         _ => return false,
     };
     version > Feature::NEWEST_VERSION || later::has_unknown_field("Entry", entry)

@@ -275,7 +275,7 @@ fn not_shown_by(entry: &LogEntry) -> Vec<NotProven> {
         | Body::InheritedPasskey(_) => {
             vec![NotProven::OperatorSignature]
         }
-        Body::Containment(_) => vec![NotProven::DecisionsRight],
+        Body::Containment(_) | Body::ErasureCarriedOut(_) => vec![NotProven::DecisionsRight],
         Body::OutletDelivery(_) | Body::AccessRecorded(_) => vec![NotProven::NodeSignature],
         Body::Genesis(_)
         | Body::Rejection(_)

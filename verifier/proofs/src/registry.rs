@@ -295,6 +295,18 @@ impl Registry {
             .insert((command.nonce.clone(), command.command.clone()))
     }
 
+    /// Checks that a deferred command is an erasure, and was authorized at its entry.
+    pub(crate) fn check_deferred(
+        &self,
+        entry: &LogEntry,
+        deferred: &v1::ErasureDeferred,
+    ) -> Result<(), CommandError> {
+        match self.authorised(entry, &deferred.command.clone().unwrap_or_default())? {
+            Action::EraseSubject(_) | Action::ErasePayloads(_) => Ok(()),
+            _ => Err(CommandError::NoAction { index: entry.index }),
+        }
+    }
+
     /// Returns a command's action, if operators who were authorized at that index signed it.
     pub(crate) fn authorised(
         &self,

@@ -100,7 +100,11 @@ impl Audit {
 
     fn erasure_table(&self) -> Table {
         let start = self.proof.context.start.index;
-        let lasts = |it: &&ErasureRequest| it.erased.is_none_or(|at| at.index >= start);
+        let lasts = |it: &&ErasureRequest| {
+            it.erased
+                .or(it.withdrawn)
+                .is_none_or(|at| at.index >= start)
+        };
         let target = |request: &ErasureRequest| match &request.target {
             ErasureTarget::Person { issuer, subject } if issuer.is_empty() => {
                 ("person", subject.clone())
@@ -113,8 +117,9 @@ impl Audit {
         };
         let state = |request: &ErasureRequest| match (request.erased, request.hold_released) {
             (Some(_), _) => "erased",
-            (None, Some(_)) => "waits for a new command",
-            (None, None) => "waits for the hold",
+            (None, _) if request.withdrawn.is_some() => "withdrawn",
+            (None, Some(_)) if !request.is_standing => "waits for a new command",
+            (None, _) => "waits for the hold",
         };
 
         Table::new(

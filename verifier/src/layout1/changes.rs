@@ -242,6 +242,10 @@ fn cells(action: &Action) -> Option<(&'static str, String, String, &str)> {
         | Action::AdvanceIncident(_)
         | Action::RegisterTokenKey(_)
         | Action::RevokeTokenKey(_)
+        | Action::ActivateExceptions(_)
+        | Action::ChangePseudonymKeys(_)
+        | Action::SetPrivacyCheck(_)
+        | Action::WithdrawErasure(_)
         | Action::SignOffReview(_) => return None,
     })
 }

@@ -113,6 +113,10 @@ pub(crate) fn change(action: &Action) -> Option<&'static str> {
         | Action::AdvanceIncident(_)
         | Action::RegisterTokenKey(_)
         | Action::RevokeTokenKey(_)
+        | Action::ActivateExceptions(_)
+        | Action::ChangePseudonymKeys(_)
+        | Action::SetPrivacyCheck(_)
+        | Action::WithdrawErasure(_)
         | Action::SignOffReview(_) => return None,
     })
 }

@@ -1,11 +1,11 @@
-//! Erasure requests that a hold deferred. Nothing erases them later by itself, so each waits until
-//! another signed command covers it.
+//! Erasure requests that a hold deferred. The ledger carries out a standing one when its last hold
+//! ends. Any other waits until another signed command covers it.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use proofline_proofs::{LogEntry, Moment, action_of};
-use proofline_proto::v1::{command::Action, entry_core::Body};
+use proofline_proto::v1::{self, command::Action, entry_core::Body};
 
 /// What a command erases.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +43,10 @@ pub struct ErasureRequest {
     pub hold_released: Option<Moment>,
     /// The entry that completed the erasure.
     pub erased: Option<Moment>,
+    /// Whether the ledger carries it out by itself. A loss ends that.
+    pub is_standing: bool,
+    /// The entry that withdrew it.
+    pub withdrawn: Option<Moment>,
 }
 
 /// The deferred erasures of a tenant, oldest first.
@@ -53,49 +57,95 @@ impl ErasureRequests {
     /// Adds the tenant's next entry.
     pub fn add(&mut self, entry: &LogEntry) {
         let at = Moment::of(entry);
-        let (target, ground) = match action_of(entry) {
-            Some(Action::EraseSubject(it)) => {
-                let (issuer, subject) = (it.issuer, it.subject);
-                (ErasureTarget::Person { issuer, subject }, it.ground)
+        match (&entry.body, action_of(entry)) {
+            (Body::ErasureDeferred(deferred), Some(action)) => {
+                let is_standing = action.is_standing_erasure();
+                self.0
+                    .extend(order_of(action).map(|(target, ground)| ErasureRequest {
+                        at,
+                        target,
+                        ground,
+                        hold_id: deferred.hold_id,
+                        hold_released: None,
+                        erased: None,
+                        is_standing,
+                        withdrawn: None,
+                    }));
             }
-            Some(Action::ErasePayloads(it)) if it.entry_index == 0 => (
-                ErasureTarget::Sessions(it.session_ids.into_iter().collect()),
-                it.ground,
-            ),
-            Some(Action::ErasePayloads(it)) => {
-                let (index, session) = (it.entry_index, it.session_ids.into_iter().next());
-                (ErasureTarget::Entry { index, session }, it.ground)
-            }
-            Some(Action::ReleaseHold(release)) => {
-                for request in self.0.iter_mut().filter(|it| it.hold_id == release.hold_id) {
-                    request.hold_released = Some(at);
+            (Body::ErasureCarriedOut(done), _) => {
+                let order = self.0.iter().find(|it| it.at.index == done.order_index);
+                if let Some(target) = order.map(|it| it.target.clone()) {
+                    self.erase(&target, done.order_index, at);
                 }
-                return;
             }
-            _ => return,
-        };
-
-        if let Body::ErasureDeferred(deferred) = &entry.body {
-            self.0.push(ErasureRequest {
-                at,
-                target,
-                ground,
-                hold_id: deferred.hold_id,
-                hold_released: None,
-                erased: None,
-            });
-            return;
-        }
-        for request in self.0.iter_mut().filter(|it| it.erased.is_none()) {
-            request.erased = request.target.subtract(&target).then_some(at);
+            (Body::Containment(change), _) => self.release(change.released_hold_id, at),
+            (Body::Genesis(genesis), _) if follows_loss(genesis) => {
+                self.0.iter_mut().for_each(|it| it.is_standing = false);
+            }
+            (_, Some(Action::ReleaseHold(release))) => self.release(release.hold_id, at),
+            (_, Some(Action::WithdrawErasure(withdrawal))) => {
+                let is_named = |it: &&mut ErasureRequest| it.at.index == withdrawal.order_index;
+                self.open()
+                    .filter(is_named)
+                    .for_each(|it| it.withdrawn = Some(at));
+            }
+            (_, action) => {
+                if let Some((target, _)) = action.and_then(order_of) {
+                    self.erase(&target, at.index, at);
+                }
+            }
         }
     }
 
-    /// Returns the requests that no erasure has covered. Of a repeated one, only the last.
+    /// Returns the requests that were neither covered by an erasure nor withdrawn. Of a repeated one
+    /// that needs new signatures, only the last.
     pub fn waiting(&self) -> impl Iterator<Item = &ErasureRequest> {
-        let open = || self.0.iter().filter(|it| it.erased.is_none());
-        open().filter(move |it| !open().any(|other| other.at > it.at && other.target == it.target))
+        let open = || self.0.iter().filter(|it| it.is_open());
+        open().filter(move |it| {
+            it.is_standing || !open().any(|other| other.at > it.at && other.target == it.target)
+        })
     }
+
+    fn open(&mut self) -> impl Iterator<Item = &mut ErasureRequest> {
+        self.0.iter_mut().filter(|it| it.is_open())
+    }
+
+    fn release(&mut self, hold_id: u64, at: Moment) {
+        for request in self.0.iter_mut().filter(|it| it.hold_id == hold_id) {
+            request.hold_released = Some(at);
+        }
+    }
+
+    /// Applies an erasure that was signed in the entry `order`. A later request asks for more.
+    fn erase(&mut self, target: &ErasureTarget, order: u64, at: Moment) {
+        for request in self.open().filter(|it| it.at.index <= order) {
+            request.erased = request.target.subtract(target).then_some(at);
+        }
+    }
+}
+
+/// Returns the target and the ground of an erasure.
+fn order_of(action: Action) -> Option<(ErasureTarget, String)> {
+    Some(match action {
+        Action::EraseSubject(it) => {
+            let (issuer, subject) = (it.issuer, it.subject);
+            (ErasureTarget::Person { issuer, subject }, it.ground)
+        }
+        Action::ErasePayloads(it) if it.entry_index == 0 => (
+            ErasureTarget::Sessions(it.session_ids.into_iter().collect()),
+            it.ground,
+        ),
+        Action::ErasePayloads(it) => {
+            let (index, session) = (it.entry_index, it.session_ids.into_iter().next());
+            (ErasureTarget::Entry { index, session }, it.ground)
+        }
+        _ => return None,
+    })
+}
+
+fn follows_loss(genesis: &v1::Genesis) -> bool {
+    let before = genesis.predecessor.as_ref();
+    before.is_some_and(|before| before.loss().is_some())
 }
 
 impl ErasureRequest {
@@ -103,9 +153,22 @@ impl ErasureRequest {
     #[must_use]
     pub fn next_step(&self) -> String {
         match self.hold_released {
+            None if self.is_standing => {
+                format!(
+                    "the ledger erases it once hold {} and any other has ended",
+                    self.hold_id
+                )
+            }
+            Some(_) if self.is_standing => {
+                "the ledger erases it once the remaining holds have ended".to_owned()
+            }
             None => format!("release hold {}, and then erase again", self.hold_id),
             Some(_) => format!("hold {} is released, so erase again", self.hold_id),
         }
+    }
+
+    fn is_open(&self) -> bool {
+        self.erased.is_none() && self.withdrawn.is_none()
     }
 }
 

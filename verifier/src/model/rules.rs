@@ -46,6 +46,8 @@ pub struct RuleHistory {
     staged: BTreeMap<u64, Vec<u8>>,
     /// Each set with the entry that activated it.
     sets: Vec<(u64, RuleSet)>,
+    /// The tenants' own exceptions, each as it was last activated.
+    exceptions: BTreeMap<String, Rule>,
 }
 
 impl RuleHistory {
@@ -66,10 +68,15 @@ impl RuleHistory {
                 self.staged.insert(entry.index.0, part.deflated);
                 return None;
             }
+            Action::ActivateExceptions(own) => {
+                let text = self.text(&own.exceptions, own.bundle.as_ref())?;
+                self.exceptions.extend(annotations::parse(&text));
+                return None;
+            }
             _ => return None,
         };
 
-        let text = self.text(&activation);
+        let text = self.text(&activation.rules, activation.bundle.as_ref());
         let files = activation.bundle.iter().flat_map(|bundle| &bundle.files);
         let set = RuleSet {
             rules: text.as_deref().map(annotations::parse),
@@ -99,7 +106,8 @@ impl RuleHistory {
         let has_digest =
             |set: &&RuleSet| set.digest.is_some_and(|digest| digest == rule_set_digest);
         let set = self.sets.iter().map(|(_, set)| set).find(has_digest)?;
-        set.rules.as_ref()?.get(id)
+        let shared = set.rules.as_ref().and_then(|rules| rules.get(id));
+        shared.or_else(|| self.exceptions.get(id))
     }
 
     /// Returns every rule that was in force at an index or later, as it was last, and whether the
@@ -132,6 +140,20 @@ impl RuleHistory {
             .filter_map(|(activated, set)| Some((*activated, set.text.as_deref()?)))
     }
 
+    /// Returns the entries that activated shared rules with an exception for another tenant.
+    #[must_use]
+    pub fn with_exceptions_of_others(&self, tenant: &str) -> Vec<u64> {
+        let has_one = |(_, set): &&(u64, RuleSet)| {
+            let mut rules = set.rules.iter().flat_map(BTreeMap::values);
+            rules.any(|rule| rule.tenant.as_ref().is_some_and(|it| it != tenant))
+        };
+        self.sets
+            .iter()
+            .filter(has_one)
+            .map(|(entry, _)| *entry)
+            .collect()
+    }
+
     fn in_force_since(
         &self,
         index: u64,
@@ -148,14 +170,10 @@ impl RuleHistory {
 
     /// Returns the rules of an activation: its own text, or else the one file of its bundle that is
     /// no tool map.
-    fn text(&self, activation: &v1::ActivateRules) -> Option<String> {
+    fn text(&self, own: &str, bundle: Option<&v1::RuleBundle>) -> Option<String> {
         let is_rules = |file: &v1::BundledFile| file.tool_maps.is_empty();
-        let Some(bundle) = activation
-            .bundle
-            .as_ref()
-            .filter(|bundle| bundle.files.iter().any(is_rules))
-        else {
-            return Some(activation.rules.clone());
+        let Some(bundle) = bundle.filter(|bundle| bundle.files.iter().any(is_rules)) else {
+            return Some(own.to_owned());
         };
 
         let mut stream = Vec::new();

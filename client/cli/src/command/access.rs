@@ -62,7 +62,7 @@ pub(super) async fn run(
         AccessCommand::Role(arguments) => role::run(arguments, &connect()?).await,
         AccessCommand::Operator(arguments) => operator::run(arguments, &connect()?).await,
         AccessCommand::Collector(arguments) => collector::run(arguments, &connect()?).await,
-        AccessCommand::Keys(arguments) => keys::run(arguments, connect),
+        AccessCommand::Keys(arguments) => keys::run(arguments, connect).await,
         AccessCommand::TokenKey(arguments) => token_key::run(arguments, connect).await,
         AccessCommand::CommandFile(arguments) => command_file::run(arguments, connect).await,
     }

@@ -171,8 +171,11 @@ pub(crate) enum ContainCommand {
         /// Incident to link this to
         #[arg(long, value_name = "ID", default_value = "")]
         incident: String,
-        /// Also release the hold that the containment placed, which defers erasures. With --sign-to
-        /// FILE, that command goes to FILE.hold
+        /// Keep the hold that the containment placed, which defers erasures and expiry
+        #[arg(long, conflicts_with = "with_hold")]
+        keep_hold: bool,
+        /// Release its hold even if that would stay, as after an incident. With --sign-to FILE, that
+        /// command goes to FILE.hold
         #[arg(long)]
         with_hold: bool,
         #[command(flatten)]
@@ -403,6 +406,7 @@ pub(super) async fn run(
             tenant,
             reason,
             incident,
+            keep_hold,
             with_hold,
             signing,
         } => {
@@ -410,6 +414,9 @@ pub(super) async fn run(
                 containment_id: id,
                 reason,
                 incident_id: incident,
+                ends_hold: !keep_hold
+                    && !with_hold
+                    && views::retention::takes_standing_orders(connection).await,
             };
             if with_hold {
                 release::with_hold(release, &tenant, signing, connection).await

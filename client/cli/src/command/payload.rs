@@ -3,6 +3,7 @@
 mod erasure;
 pub(crate) mod hold;
 pub(crate) mod retention;
+mod status;
 
 use std::{
     collections::BTreeMap,
@@ -57,8 +58,10 @@ pub(crate) enum PayloadCommand {
     /// Destroy the payloads of a person, a session or an entry on every node, for good; takes two
     /// registrars
     Erase(erasure::EraseArguments),
+    /// Withdraw an erasure that waits for a hold; takes two registrars
+    Withdraw(erasure::WithdrawArguments),
     /// Show whether the payloads of a person, a session or an entry are erased on each node; exit
-    /// code 7 while an erasure is in progress
+    /// code 7 while an erasure waits or is in progress
     #[command(after_help = "Examples:\n  \
                       proofline payload status --issuer https://idp.acme.example --person 00u1 \
                       --tenant acme\n  \
@@ -144,7 +147,8 @@ pub(super) async fn run(
         PayloadCommand::Put(arguments) => put(arguments, &connect()?).await,
         PayloadCommand::Get(arguments) => get(&arguments, &connect()?).await,
         PayloadCommand::Erase(arguments) => erasure::erase(arguments, &connect()?).await,
-        PayloadCommand::Status(arguments) => erasure::status(arguments, &connect()?).await,
+        PayloadCommand::Withdraw(arguments) => erasure::withdraw(arguments, &connect()?).await,
+        PayloadCommand::Status(arguments) => status::run(arguments, &connect()?).await,
         PayloadCommand::Hold(arguments) => hold::run(arguments, &connect()?).await,
         PayloadCommand::Retention(arguments) => retention::run(arguments, &connect()?).await,
     }

@@ -21,6 +21,7 @@ use std::{
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use proofline_ledger::{ImpossibleLiteral, RuleSet};
+use proofline_proto::v1;
 use proofline_tools::ToolMap;
 use proofline_verifier::escape;
 use proofline_views::describe;
@@ -289,17 +290,28 @@ async fn show(
     connection: &Connection,
 ) -> Result<CommandOutput> {
     let index = (activated_index != 0).then_some(activated_index);
-    let found = views::rules::activated(index, connection).await?.value;
+    let mut found = views::rules::activated(index, connection).await?.value;
+
+    // A caller without any grant uses a listener without TLS, and has every role.
+    let grants = connection
+        .client
+        .send(&v1::GetOwnRolesRequest {})
+        .await?
+        .grants;
+    let set = found.parse_for(|tenant| {
+        let mut granted = grants.iter().map(|grant| grant.tenant_id.as_str());
+        grants.is_empty() || granted.any(|it| it == "*" || it == tenant)
+    })?;
+
     if only_text {
-        let text = found
-            .rules
-            .lines()
+        let text = set
+            .iter()
+            .flat_map(|set| set.text().lines())
             .map(|line| format!("{}\n", escape(line)))
             .collect();
         return Ok(CommandOutput::new(text, found));
     }
 
-    let set = found.parse()?;
     if let Some(id) = rule {
         return show::show(id, set.as_ref());
     }

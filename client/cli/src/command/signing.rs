@@ -22,7 +22,7 @@ use proofline_views::{
     error::in_one_line,
     names,
     report::admin::{CommandDetails, CommandResult, SignedCommandDocument},
-    retention::WaitingErasures,
+    retention::{WaitingErasures, release_effects},
     rules::changes::{ChangedNames, RuleChanges},
 };
 use prost::Message as _;
@@ -108,6 +108,8 @@ pub(super) async fn sign_and_submit(
         errln!("target: {}", escape(&target));
     }
 
+    err!("{}", release_text(&action, connection).await);
+
     let (role, needed) = command_authority(&action);
     let signatories = signatories_for(role, needed, signing, connection)?;
     if signing.sign_to.is_some() {
@@ -138,6 +140,15 @@ pub(super) async fn sign_and_submit(
             return result;
         }
     }
+}
+
+/// Says what a release would erase or let expire. Empty for any other command.
+pub(super) async fn release_text(action: &Action, connection: &Connection) -> String {
+    let effects = release_effects(action, connection).await;
+    effects
+        .iter()
+        .map(|it| format!("{}\n", escape(it)))
+        .collect()
 }
 
 /// Names what a command acts on, as it is signed.
@@ -329,10 +340,17 @@ pub(super) fn signatories_if_any(
 /// Submits a signed command and verifies its inclusion: an acknowledgement alone is unverified. If
 /// the proof fails, retries on every other node, which is safe because commands are idempotent.
 pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Result<Submission> {
-    let releases_hold = matches!(command.decode_action(), Ok(Action::ReleaseHold(_)));
+    let releases_hold = matches!(
+        command.decode_action(),
+        Ok(Action::ReleaseHold(_)
+            | Action::Release(v1::Release {
+                ends_hold: true,
+                ..
+            }))
+    );
     let mut submission = send_and_prove(command, connection).await?;
 
-    // Nothing else would remind anybody of an erasure that the hold has deferred.
+    // Nothing else would remind anybody of an erasure that still waits.
     if let Some(index) = submission
         .committed()
         .filter(|_| releases_hold)
@@ -584,7 +602,10 @@ pub(crate) fn command_text(command: &CommandFile) -> Result<String> {
 
 /// Describes what an activation of rules changes.
 pub(crate) fn rule_changes_text(changes: &RuleChanges) -> String {
-    let mut text = "note: all tenants share these rules and tool maps\n".to_owned();
+    let mut text = String::new();
+    if !changes.is_of_exceptions_only() {
+        text.push_str("note: all tenants share these rules and tool maps\n");
+    }
     if changes.tool_maps != ChangedNames::default() {
         text.push_str(
             "note: relays with `activated_tool_maps` apply changed maps a few seconds after the \

@@ -99,9 +99,9 @@ impl Maps {
     fn fetch(&mut self, freshness: Freshness, calls: &Calls) -> Result<(), Stop> {
         let may_fail = freshness != Freshness::Current;
         let request = v1::GetRulesRequest {
-            activated_index: 0,
             collector_id: self.collector_id.clone(),
             known_index: self.activated_index.unwrap_or_default(),
+            ..Default::default()
         };
         let call = LedgerCall {
             method: "Control/GetRules".to_owned(),

@@ -39,6 +39,8 @@ pub(super) struct CommandPreview {
     outlets: Loadable<OutletList>,
     lineage: LineageTrace,
     warning: Option<String>,
+    /// What the end of a hold would destroy.
+    release_effects: Vec<String>,
     incidents: Loadable<views::incident::IncidentList>,
 }
 
@@ -117,6 +119,10 @@ fn action(at: &RequestContext) -> Result<Action> {
 impl Screen for DecideScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let mut action = action(view)?;
+        if let Action::Release(release) = &mut action {
+            release.ends_hold = view.query.text("hold") != "keep"
+                && views::retention::takes_standing_orders(view.connection()).await;
+        }
         if let Action::Contain(v1::Contain {
             target: Some(target),
             ..
@@ -133,6 +139,10 @@ impl Screen for DecideScreen {
             )
             .await?;
             view.update(|screen| screen.notes.extend(name.note.clone()));
+            if proofline_client::has_address(&target.id) {
+                let lacking = views::names::lacking_keys(&view.tenant, view.connection()).await?;
+                view.update(|screen| screen.notes.extend(lacking));
+            }
             target.id = name.into_key()?;
 
             // New events carry the first spelling.
@@ -220,7 +230,11 @@ impl Screen for DecideScreen {
             _ => (
                 "Release containment",
                 "Sign and create file",
-                line("contain release").option("sign-to", "release.command"),
+                line(match at.query.text("hold") {
+                    "keep" => "contain release --keep-hold",
+                    _ => "contain release",
+                })
+                .option("sign-to", "release.command"),
             ),
         };
 
@@ -248,6 +262,11 @@ impl Screen for DecideScreen {
                     (instead("suspend", "Suspend it instead"))
                 } @else if operation == "suspend" {
                     (instead("revoke", "Revoke it instead"))
+                } @else if matches!(action, Action::Release(command) if command.ends_hold) {
+                    " "
+                    a href=(at.address("/decide", &at.query.without(&["flash", "view"]).and("hold", "keep"))) {
+                        "Keep its hold instead"
+                    }
                 }
             }
         };
@@ -274,6 +293,9 @@ impl Screen for DecideScreen {
 
 impl CommandPreview {
     pub(super) async fn load<S: PreviewScreen>(view: &View<S>, action: &Action) -> Result<()> {
+        let effects = views::retention::release_effects(action, view.connection()).await;
+        view.update(|screen| screen.preview().release_effects = effects);
+
         let subjects = match action {
             Action::Contain(command) => Vec::from_iter(command.target.clone()),
             Action::Release(_) => Vec::new(),
@@ -503,6 +525,15 @@ impl CommandPreview {
     }
 
     pub(super) fn show(&self, at: &RequestContext, action: &Action) -> Markup {
+        html! {
+            @if !self.release_effects.is_empty() {
+                (panel("Payloads", html! {}, html::notes(&self.release_effects)))
+            }
+            (self.show_change(at, action))
+        }
+    }
+
+    fn show_change(&self, at: &RequestContext, action: &Action) -> Markup {
         let change = self.change(at, action).unwrap_or_default();
         let Some(target) = change.targets.first() else {
             return self.in_words(action);

@@ -54,7 +54,9 @@ impl Screen for CommandFileScreen {
             .filter(|action| is_of_tenant(view, action));
 
         // The button to sign comes with the file, so what it would remove is loaded first.
-        if let Ok(Action::ActivateRules(activation)) = file.as_ref().map(CommandFile::action) {
+        if let Ok(activation @ (Action::ActivateRules(_) | Action::ActivateExceptions(_))) =
+            file.as_ref().map(CommandFile::action)
+        {
             let changes = RuleChanges::of_command(activation, view.connection()).await;
             view.update(|screen| {
                 screen.rule_changes = Some(changes.map_err(|error| view.error(&error)))
@@ -134,7 +136,7 @@ fn rule_changes(changes: &Result<RuleChanges, PageError>) -> Markup {
         Err(problem) => note(
             Tone::Bad,
             html! {
-                "This command replaces all rules and tool maps. What it removes could not be checked: "
+                "This command replaces rules or exceptions. What it removes could not be checked: "
                 (text(&problem.text))
             },
         ),

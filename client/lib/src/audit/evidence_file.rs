@@ -407,22 +407,10 @@ impl Client {
                         )?;
                         State::Salt(salt)
                     }
-                    PayloadRead::Erased { by } => {
-                        let needs = all
-                            .entry(logs::log_of(by.0))
-                            .or_insert_with(|| LogDependencies::new(IncludePayloads::No));
-                        if needs.notes.is_empty() {
-                            let note = self.tlog_proof(by).await?.checkpoint.into_bytes();
-                            needs.notes.insert((checkpoint(&note)?.size, note));
-                        }
-                        // An erasure after the checkpoint cannot be proven under it.
-                        if TreeSize(by.0) >= needs.newest()?.0 {
-                            continue;
-                        }
-                        needs.commands.insert(by);
+                    PayloadRead::Erased { by } if self.add_erasure(all, by).await? => {
                         State::ErasedBy(by.0)
                     }
-                    PayloadRead::NotHeld(_) => continue,
+                    PayloadRead::Erased { .. } | PayloadRead::NotHeld(_) => continue,
                 };
                 list.payloads.push(v1::DisclosedPayload {
                     index: index.0,
@@ -438,6 +426,46 @@ impl Client {
             file.add("payloads.binpb", &list.encode_to_vec())?;
         }
         Ok(())
+    }
+
+    /// Adds the entries that prove an erasure to the dependencies of their logs: its command, and the
+    /// entry that carried out a deferred one. Returns whether the file's checkpoints cover them.
+    async fn add_erasure(
+        &self,
+        all: &mut BTreeMap<u32, LogDependencies>,
+        by: EntryIndex,
+    ) -> Result<bool, EvidenceExportError> {
+        let known = all.get(&logs::log_of(by.0));
+        if known.is_some_and(|needs| needs.commands.contains(&by)) {
+            return Ok(true);
+        }
+        // An erasure after the checkpoint cannot be proven under it.
+        let newest = known.and_then(|needs| needs.notes.last());
+        if newest.is_some_and(|(size, _)| by.0 >= size.0) {
+            return Ok(false);
+        }
+
+        let entry = LogEntry::parse(&self.entry(by).await?).ok();
+        let order = match entry.map(|entry| entry.body) {
+            Some(Body::Command(_)) => by,
+            Some(Body::ErasureCarriedOut(done)) => EntryIndex(done.order_index),
+            _ => return Ok(false),
+        };
+
+        for index in [order, by] {
+            let needs = all
+                .entry(logs::log_of(index.0))
+                .or_insert_with(|| LogDependencies::new(IncludePayloads::No));
+            if needs.notes.is_empty() {
+                let note = self.tlog_proof(index).await?.checkpoint.into_bytes();
+                needs.notes.insert((checkpoint(&note)?.size, note));
+            }
+            if index.0 >= needs.newest()?.0.0 {
+                return Ok(false);
+            }
+            needs.commands.insert(index);
+        }
+        Ok(true)
     }
 
     /// Takes a payload from the batch read. It is read by itself, with retries, if it was

@@ -29,7 +29,7 @@ impl Client {
         tenant: &str,
         purpose: &str,
     ) -> Result<Grants, EvidenceExportError> {
-        let request = changes_of(tenant, purpose);
+        let request = record_of(tenant, &[v1::EntryKind::Change], purpose);
         let mut grants = Grants::default();
         for log in 0..=self.learn_logs().await?.newest() {
             if !self
@@ -52,11 +52,12 @@ impl Client {
         tenant: &str,
         purpose: &str,
     ) -> Result<(ErasureRequests, Vec<u32>), EvidenceExportError> {
+        // A containment's release can end its hold.
+        let kinds = [v1::EntryKind::Change, v1::EntryKind::Containment];
+        let request = record_of(tenant, &kinds, purpose);
         let (mut requests, mut unserved) = (ErasureRequests::default(), Vec::new());
         for log in 0..=self.learn_logs().await?.newest() {
-            let scan = self.scan_record(log, changes_of(tenant, purpose), |entry| {
-                requests.add(entry)
-            });
+            let scan = self.scan_record(log, request.clone(), |entry| requests.add(entry));
             let is_served = scan.await?;
             unserved.extend((!is_served).then_some(log));
         }
@@ -110,11 +111,11 @@ impl Client {
     }
 }
 
-fn changes_of(tenant: &str, purpose: &str) -> v1::ReadTenantRecordRequest {
+fn record_of(tenant: &str, kinds: &[v1::EntryKind], purpose: &str) -> v1::ReadTenantRecordRequest {
     v1::ReadTenantRecordRequest {
         query: Some(v1::TenantQuery {
             tenant_id: tenant.to_owned(),
-            kinds: vec![v1::EntryKind::Change.into()],
+            kinds: kinds.iter().map(|kind| (*kind).into()).collect(),
             ..Default::default()
         }),
         purpose: purpose.to_owned(),

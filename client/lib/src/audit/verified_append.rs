@@ -230,12 +230,13 @@ fn own_event<'a>(
     }
 }
 
-/// Clears what differs between two attempts to append one event: the time, and the salted
-/// commitments.
+/// Clears what differs between two attempts to append one event: the time, the salted
+/// commitments, and the filter's mark.
 fn without_attempt(event: v1::Event) -> v1::Event {
     v1::Event {
         observed_unix_ns: 0,
         payloads: Vec::new(),
+        filtered: None,
         ..event
     }
 }

@@ -27,9 +27,9 @@ impl Client {
         known_index: u64,
     ) -> Result<Option<v1::GetRulesResponse>, CallError> {
         let request = v1::GetRulesRequest {
-            activated_index: 0,
             collector_id: collector_id.to_owned(),
             known_index,
+            ..Default::default()
         };
         match self.send(&request).await {
             Ok(response) => Ok(Some(response)),

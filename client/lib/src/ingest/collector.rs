@@ -127,6 +127,8 @@ pub struct Collector {
     /// callers may still report.
     given_up_elsewhere: BTreeSet<Submission>,
     privacy: Option<Privacy>,
+    /// The filter that the caller applies itself.
+    callers_privacy: Option<Privacy>,
     content: Option<ContentQueue>,
     /// What the ledger said when it was last asked for events by id.
     deduplication: Option<DeduplicationScope>,
@@ -151,6 +153,7 @@ impl Collector {
 
         Ok(Self {
             privacy: Some(Privacy::new(&client, directory)),
+            callers_privacy: None,
             content: None,
             deduplication: None,
             last_acknowledged: None,

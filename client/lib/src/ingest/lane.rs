@@ -215,19 +215,23 @@ impl LaneSigner {
     /// # Errors
     /// [`LaneError`].
     pub async fn open(&self, client: &Client) -> Result<ChainPosition, LaneError> {
-        self.open_with(client, new_nonce()?).await
+        self.open_with(client, new_nonce()?, &[]).await
     }
 
     pub(crate) async fn open_with(
         &self,
         client: &Client,
         nonce: [u8; 16],
+        pseudonym_key: &[u8],
     ) -> Result<ChainPosition, LaneError> {
         loop {
             let logs = client.known_logs();
             let origin = logs.successor().unwrap_or(&self.name.origin);
             let request = v1::OpenLaneRequest {
-                open: Some(self.opening(origin, nonce)?),
+                open: Some(v1::SignedOpenLane {
+                    pseudonym_key: pseudonym_key.to_vec(),
+                    ..self.opening(origin, nonce)?
+                }),
             };
             let response = client.send(&request).await;
 
@@ -249,7 +253,7 @@ impl LaneSigner {
             collector_id: self.name.collector_id.clone(),
             lane: self.name.lane,
             nonce: nonce.to_vec(),
-            signature: Vec::new(),
+            ..Default::default()
         };
 
         let signed = open_lane_signed_bytes(origin, &open)?;

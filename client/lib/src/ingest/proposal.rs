@@ -213,6 +213,12 @@ impl Proposal {
         let Some(privacy) = privacy else {
             return Ok(filtered);
         };
+        let keys = privacy.prepare_keys(collector_id, &self.event.tenant_id);
+        tokio::time::timeout(self.within, keys)
+            .await
+            .map_err(|_| ProposeError::Late(self.within))?
+            .map_err(AppendError::from)?;
+
         if self.needs_filter {
             privacy
                 .filter(&mut filtered.event)

@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 use anyhow::{Result, anyhow};
 use proofline_client::Client;
 use proofline_ledger::RuleSet;
+use proofline_proto::v1;
 use tokio::sync::Mutex;
 
 /// How long the response to a stopped call waits for the descriptions.
@@ -15,8 +16,15 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct RuleCache {
     client: Client,
     collector_id: String,
-    /// The set, and the entry that activated it.
-    cached: Mutex<Option<(u64, Arc<RuleSet>)>>,
+    cached: Mutex<Option<CachedRules>>,
+}
+
+#[derive(Clone, Debug)]
+struct CachedRules {
+    /// The entry that activated the shared rules.
+    index: u64,
+    exceptions: Vec<v1::TenantExceptions>,
+    set: Arc<RuleSet>,
 }
 
 impl RuleCache {
@@ -46,7 +54,7 @@ impl RuleCache {
 
     async fn fetch(&self) -> Result<Option<Arc<RuleSet>>> {
         let known = self.cached.lock().await.clone();
-        let known_index = known.as_ref().map_or(0, |(index, _)| *index);
+        let known_index = known.as_ref().map_or(0, |known| known.index);
         let Some(response) = self
             .client
             .active_rules(&self.collector_id, known_index)
@@ -56,17 +64,33 @@ impl RuleCache {
         };
 
         let index = response.rule_set.map_or(0, |set| set.activated_index);
-        if index <= known_index {
-            return Ok(known.map(|(_, set)| set));
+        let exceptions = response.exceptions;
+        let unchanged = known.filter(|_| index <= known_index);
+        match &unchanged {
+            Some(known) if known.exceptions == exceptions => {
+                return Ok(Some(Arc::clone(&known.set)));
+            }
+            None if index == 0 => return Ok(None),
+            Some(_) | None => (),
         }
 
-        let parsed =
-            tokio::task::spawn_blocking(move || RuleSet::parse_activated(&response.rules)).await?;
-        let set = Arc::new(parsed.map_err(|_| {
+        let parse = move || {
+            let set = match unchanged {
+                Some(known) => known.set.with_exceptions(&exceptions),
+                None => RuleSet::parse_activated(&response.rules)?.adding(&exceptions),
+            };
+            set.map(|set| CachedRules {
+                index: index.max(known_index),
+                exceptions,
+                set: Arc::new(set),
+            })
+        };
+        let parsed = tokio::task::spawn_blocking(parse).await?.map_err(|_| {
             anyhow!("this release cannot read the rules of entry {index}: upgrade the relay")
-        })?);
+        })?;
 
-        *self.cached.lock().await = Some((index, Arc::clone(&set)));
+        let set = Arc::clone(&parsed.set);
+        *self.cached.lock().await = Some(parsed);
         Ok(Some(set))
     }
 }

@@ -94,6 +94,7 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
         payloads: Vec::new(),
         provenance: None,
         collector_memory: None,
+        filtered: None,
         token_request: None,
         request: None,
         ..event.clone()

@@ -87,6 +87,12 @@ impl Relay {
             })
         });
 
+        let unserved = self.unserved.iter().map(|(tenant, message)| TenantProblem {
+            tenant,
+            cause: FaultCause::LedgerRefuses.name(),
+            message,
+        });
+
         let health = HealthReport {
             ledger: match (unreachable_s, is_refusing) {
                 (Some(_), _) => "away",
@@ -117,6 +123,7 @@ impl Relay {
                     message: &fault.message,
                 })
                 .chain(listener_problems)
+                .chain(unserved)
                 .collect(),
             warnings: tenant_warnings
                 .chain(self.configuration_warnings())
@@ -156,10 +163,24 @@ fn warnings(tenant: &Tenant) -> impl Iterator<Item = String> + use<> {
     let content_error = tenant.storage.content.queue.stats().error;
     let content = content_error.map(|error| format!("content waits: {error}"));
 
-    let keys = tenant.queue.progress().has_seen_other_keys().then(|| {
-        "another relay of the tenant has other keys, so the two cannot share calls, and their \
-         pseudonyms and approvals differ: give both the same keys"
-            .to_owned()
+    let lacking = tenant.storage.content.privacy.lacking_keys();
+    let keys = if lacking.is_empty() {
+        tenant.queue.progress().has_seen_other_keys().then(|| {
+            "another relay of the tenant has other keys, so the two cannot share calls, and their \
+             pseudonyms and approvals differ"
+                .to_owned()
+        })
+    } else {
+        Some(format!(
+            "the tenant also has the pseudonym key {}",
+            lacking.join(", ")
+        ))
+    };
+    let keys = keys.map(|problem| {
+        format!(
+            "{problem}: merge them with `proofline access keys tenant --add FILE`, give the result \
+             to every program, and repeat the erasures and containments of persons"
+        )
     });
 
     [

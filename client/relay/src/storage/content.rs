@@ -39,8 +39,6 @@ pub(crate) struct TenantContent {
 }
 
 impl TenantContent {
-    /// Creates the tenant's keys if they are missing, so that a failure to do so stops the relay
-    /// before it takes a request.
     pub(crate) fn open(
         config: &TenantConfig,
         callers: usize,
@@ -49,8 +47,6 @@ impl TenantContent {
         directory: &Path,
     ) -> Result<Self> {
         let privacy = Privacy::new(client, directory).with_redactor(redactor(config)?);
-        privacy.digest_key(&config.id)?;
-        privacy.pseudonym(&config.id, "anyone@example.com")?;
 
         let mut limits = ContentLimits::default();
         limits.bytes = config.content_max_mib.saturating_mul(1 << 20);

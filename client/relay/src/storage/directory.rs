@@ -9,8 +9,8 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use proofline_client::{
-    Client, Collector, Epoch, JournalBacklog, LANES, LaneName, LaneSigner, Profile, RetryPolicy,
-    read_key,
+    Client, Collector, Epoch, JournalBacklog, LANES, LaneName, LaneSigner, PrivacyError, Profile,
+    RetryPolicy, read_key,
 };
 use proofline_proto::{text_file::read_text, v1};
 use serde::Deserialize;
@@ -29,6 +29,8 @@ use crate::{
 
 const MIB: u64 = 1 << 20;
 const OWNER_ONLY: u32 = 0o700;
+/// How long a relay that has served waits for the ledger's list of keys.
+const KEY_CHECK_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
 
 pub(crate) struct TenantDirectory {
     pub(crate) path: PathBuf,
@@ -108,6 +110,23 @@ impl TenantDirectory {
             self.signer.on_lane(lane),
             &self.journal(lane),
         )?))
+    }
+
+    /// Loads the tenant's keys before anything is stored with them, or creates them if it has none.
+    /// Only a relay that has served may do without the ledger's word.
+    pub(crate) async fn load_keys(&self, collector: &Collector) -> Result<(), PrivacyError> {
+        let privacy = &self.content.privacy;
+        let has_served = collector.epoch() > Epoch(0);
+        let check = privacy.fetch_key_list(&self.signer.name().collector_id);
+
+        if !has_served {
+            check.await?;
+        } else if let Ok(Err(refused @ PrivacyError::Key(_))) =
+            tokio::time::timeout(KEY_CHECK_TIMEOUT, check).await
+        {
+            return Err(refused);
+        }
+        Ok(privacy.load_keys(&self.tenant_id)?)
     }
 
     /// Opens the queue, whose events the collector of lane 0 signs.

@@ -77,7 +77,8 @@ pub struct CommandDetails {
     /// After the release of a hold.
     #[serde(flatten)]
     pub waiting: crate::retention::WaitingErasures,
-    /// The entries that quote an erased one, or may. Each needs an erasure of its own.
+    /// The entries that quote an erased one, or may, and that the command does not cover. Each needs an
+    /// erasure of its own.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub quoted_by: Vec<Decimal>,
 }
@@ -138,6 +139,9 @@ pub struct TokenKeyReport {
 pub struct TenantKeyReport {
     pub tenant: String,
     pub files: Vec<TenantKeyFile>,
+    /// The pseudonym keys that the ledger lists. Absent if it lists none, or was not asked.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub listed: Vec<crate::Proto<proofline_proto::v1::ListedKey>>,
     /// The pseudonym that was asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String")]

@@ -5,7 +5,7 @@ use anyhow::Result;
 use proofline_client::{PayloadRead, UntrustedTarget};
 use proofline_proto::{
     content::UNTRUSTED_TARGETS,
-    v1::{Dimension, LineageDirection},
+    v1::{self, Dimension, LineageDirection},
 };
 use proofline_verifier::{
     DEPTH_MAX, EntryIndex, LogEntry,
@@ -19,9 +19,15 @@ use crate::{
 
 const PURPOSE: &str = "the entries that quote an erased one";
 
-/// Returns the entries whose payloads quote that of an entry. One that this reader may not read counts
+/// A payload that quotes another, and its entry.
+pub struct Quote {
+    pub index: u64,
+    pub payload: v1::QuotingPayload,
+}
+
+/// Returns the payloads that quote that of an entry. One that this reader may not read counts
 /// too. The log records the query and each read.
-pub async fn quoting(index: u64, connection: &Connection) -> Result<Vec<u64>> {
+pub async fn quoting(index: u64, connection: &Connection) -> Result<Vec<Quote>> {
     let quoted = LogEntry::parse(&connection.client.entry(EntryIndex(index)).await?)?;
     let Some(place) = quoted
         .session
@@ -72,7 +78,13 @@ pub async fn quoting(index: u64, connection: &Connection) -> Result<Vec<u64>> {
             Ok(PayloadRead::Erased { .. }) => false,
             Ok(_) | Err(_) => true,
         };
-        found.extend(quotes.then_some(entry.index.0));
+        found.extend(quotes.then(|| Quote {
+            index: entry.index.0,
+            payload: v1::QuotingPayload {
+                session_id: call::session_id(entry).to_owned(),
+                digest: commitment.digest.clone(),
+            },
+        }));
     }
     Ok(found)
 }

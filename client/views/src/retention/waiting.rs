@@ -1,4 +1,4 @@
-//! Erasures that a hold has deferred, and that nobody has ordered again.
+//! Erasures that a hold has deferred, and that were neither carried out nor withdrawn.
 
 use std::time::Duration;
 
@@ -46,6 +46,8 @@ pub struct WaitingErasure {
     pub ground: String,
     /// The hold that deferred it. Others may cover its payloads too.
     pub hold_id: Decimal,
+    /// Whether the ledger carries it out when its last hold ends. Otherwise it needs new signatures.
+    pub standing: bool,
     pub next_step: String,
     #[serde(skip)]
     erases: ErasureTarget,
@@ -168,6 +170,7 @@ impl From<&ErasureRequest> for WaitingErasure {
             target: request.target.to_string(),
             ground: request.ground.clone(),
             hold_id: request.hold_id.into(),
+            standing: request.is_standing,
             next_step: request.next_step(),
             erases: request.target.clone(),
         }

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use proofline_ledger::{BundleFile, Consequence, Mode, Rule, RuleSet, unpack_bundle};
-use proofline_proto::v1::{self, command::Action};
+use proofline_proto::{
+    risk::EXCEPTION_PREFIX,
+    v1::{self, command::Action},
+};
 use proofline_verifier::{EntryIndex, LogEntry};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -60,20 +63,47 @@ impl RuleChanges {
     }
 
     /// Compares a signed activation with what is in force now. The first signer's word is not needed.
-    pub async fn of_command(command: &v1::ActivateRules, connection: &Connection) -> Result<Self> {
+    pub async fn of_command(command: &Action, connection: &Connection) -> Result<Self> {
         let active = activated(None, connection).await?.value;
-        let files = match &command.bundle {
-            Some(bundle) => bundled_files(bundle, connection).await?,
-            None => Vec::new(),
+        let mut own = active.own_exceptions();
+
+        let (rules, maps) = match command {
+            Action::ActivateRules(it) => {
+                unpacked(&it.rules, it.bundle.as_ref(), connection).await?
+            }
+            Action::ActivateExceptions(it) => {
+                let (exceptions, _) =
+                    unpacked(&it.exceptions, it.bundle.as_ref(), connection).await?;
+                own.retain(|own| own.tenant_id != it.tenant_id);
+                own.push(v1::TenantExceptions {
+                    exceptions,
+                    ..Default::default()
+                });
+                (active.rules.clone(), active.bundled_maps())
+            }
+            _ => bail!("the command activates no rules"),
         };
 
-        let rule_file = files.iter().find(|file| file.tool_maps.is_empty());
-        let set = RuleSet::parse_activated(rule_file.map_or(&command.rules, |file| &file.text))
+        let set = RuleSet::parse_activated(&rules)
+            .and_then(|set| set.adding(&own))
             .map_err(|problems| anyhow!(format_problems("the rules", &problems)))?;
         Ok(Self::between(
             (active.parse()?.as_ref(), &active.bundled_maps()),
-            (&set, &files),
+            (&set, &maps),
         ))
+    }
+
+    /// Returns whether it changes exceptions, and no rule or tool map.
+    pub fn is_of_exceptions_only(&self) -> bool {
+        let ChangedNames {
+            added,
+            changed,
+            removed,
+        } = &self.rules;
+        let mut ids = added.iter().chain(changed).chain(removed).peekable();
+        self.tool_maps == ChangedNames::default()
+            && ids.peek().is_some()
+            && ids.all(|id| id.starts_with(EXCEPTION_PREFIX))
     }
 
     /// Returns whether protection is lost. Without its map, rules do not see what a call does.
@@ -153,6 +183,20 @@ impl ChangedNames {
         names.removed = removed.map(|name| (*name).to_owned()).collect();
         names
     }
+}
+
+/// Returns the rules of a command, and the files of its bundle.
+async fn unpacked(
+    own: &str,
+    bundle: Option<&v1::RuleBundle>,
+    connection: &Connection,
+) -> Result<(String, Vec<BundleFile>)> {
+    let files = match bundle {
+        Some(bundle) => bundled_files(bundle, connection).await?,
+        None => Vec::new(),
+    };
+    let rule_file = files.iter().find(|file| file.tool_maps.is_empty());
+    Ok((rule_file.map_or(own, |file| &file.text).to_owned(), files))
 }
 
 /// Returns what a rule's match does, and whether lifting that takes a second person; `None` if it

@@ -28,6 +28,7 @@ fn release(containment_id: u64) -> Action {
         containment_id,
         reason: "a test".to_owned(),
         incident_id: String::new(),
+        ..Default::default()
     })
 }
 

@@ -41,6 +41,7 @@ mod saved_files;
 mod shipped_rules;
 mod small_limits;
 mod smoke;
+mod standing_erasures;
 mod succession;
 mod time;
 mod time_repair;

@@ -2,6 +2,7 @@
 //! content.
 
 mod entry_points;
+mod leader_check;
 mod operators;
 mod viewing;
 

@@ -34,6 +34,7 @@ mod self_tests;
 mod shared_calls;
 mod signing_in;
 mod telemetry;
+mod tenant_keys;
 mod tokens;
 mod tool_maps;
 mod two_clusters;

@@ -88,6 +88,8 @@ const DOORS: &str = "
     ListDeliveries       -      -     -        -        t *     t *       t *
     GetErasure           -      -     -        -        t *     t *       t *
     GetRetention         -      -     -        -        t *     t *       t *
+    PreviewRelease       -      -     -        -        t *     t *       t *
+    ListPseudonymKeys    -      -     -        -        t *     t *       t *
     ListCollectors       -      -     -        -        t *     t *       t *
     ClusterStatus        -      -     -        -        - *     - *       - *
     GetRules             -      -     -        -        * *     * *       * *
@@ -921,6 +923,14 @@ async fn about_the_state_of(kit: &Kit, identity: &str, tenant: &str) -> Vec<Call
             control.list_grants(v1::ListGrantsRequest::default()).await,
         ),
         called(
+            "ListPseudonymKeys",
+            about,
+            "Ok",
+            control
+                .list_pseudonym_keys(v1::ListPseudonymKeysRequest { tenant_id: of() })
+                .await,
+        ),
+        called(
             "ListTokenKeys",
             about,
             "Ok",
@@ -1011,6 +1021,14 @@ async fn about_the_state_of(kit: &Kit, identity: &str, tenant: &str) -> Vec<Call
             about,
             of_subject,
             payloads.get_erasure(erasure).await,
+        ),
+        called(
+            "PreviewRelease",
+            About::Beyond,
+            "Ok",
+            payloads
+                .preview_release(v1::PreviewReleaseRequest::default())
+                .await,
         ),
         called(
             "GetRetention",

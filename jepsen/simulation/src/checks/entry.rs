@@ -256,6 +256,7 @@ fn body(entry_body: Recorded, ruling: Ruling) -> Option<EntryBody> {
         | Recorded::OutletDelivery(_)
         | Recorded::StateCommitment(_)
         | Recorded::AccessRecorded(_)
+        | Recorded::ErasureCarriedOut(_)
         | Recorded::ErasureDeferred(_) => EntryBody::Other,
     })
 }

@@ -136,7 +136,7 @@ impl LaneChain {
             collector_id: self.id.collector.clone(),
             lane: self.id.lane,
             nonce: nonce.0.to_vec(),
-            signature: Vec::new(),
+            ..Default::default()
         };
         open.signature = self
             .key

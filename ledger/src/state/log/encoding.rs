@@ -191,6 +191,7 @@ fn decision(to: &mut Writer<'_>, recorded: &EventEntry<'_>) -> usize {
     if let Some(relations) = &recorded.decision.relations {
         to.element(10, &relations.encode_to_vec());
     }
+    to.bytes(11, &recorded.decision.exceptions_digest);
     to.0.len() - digested
 }
 
@@ -260,6 +261,7 @@ mod tests {
                    rule_set_digest: vec![6; usize::from(has_rules) * 32],
                    action_digest: vec![8; length % 2 * 32],
                    same_call_as: one,
+                   exceptions_digest: vec![9; length % 3 / 2 * 32],
                    purpose_id: session.clone(),
                    credential_id: collector.clone(),
                    token: has_session.then(|| Box::new(v1::TokenGrant { token_id: tenant.clone(), index: one, ..Default::default() })),

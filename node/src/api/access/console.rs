@@ -59,6 +59,8 @@ pub(super) fn permits(person: Option<&NamedReader>, rpc: Rpc, scope: TenantScope
         | Rpc::ListLossReports
         | Rpc::FindIssuers
         | Rpc::GetErasure
+        | Rpc::PreviewRelease
+        | Rpc::ListPseudonymKeys
         | Rpc::GetRetention => person.is_none_or(|person| covers(&person.tenant_ids)),
         _ => false,
     }

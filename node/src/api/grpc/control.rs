@@ -13,11 +13,11 @@ use proofline_proto::{
         ListDeliveriesRequest, ListDeliveriesResponse, ListGrantsRequest, ListGrantsResponse,
         ListHoldsRequest, ListHoldsResponse, ListIncidentsRequest, ListIncidentsResponse,
         ListOperatorsRequest, ListOperatorsResponse, ListOutletsRequest, ListOutletsResponse,
-        ListPurposesRequest, ListPurposesResponse, ListServersRequest, ListServersResponse,
-        ListTokenKeysRequest, ListTokenKeysResponse, ListToolsRequest, ListToolsResponse,
-        ListUnresolvedRequest, ListUnresolvedResponse, PutCertificatesRequest,
-        PutCertificatesResponse, SubmitCommandRequest, SubmitCommandResponse,
-        WatchContainmentRequest, control_server::Control,
+        ListPseudonymKeysRequest, ListPurposesRequest, ListPurposesResponse, ListServersRequest,
+        ListServersResponse, ListTokenKeysRequest, ListTokenKeysResponse, ListToolsRequest,
+        ListToolsResponse, ListUnresolvedRequest, ListUnresolvedResponse, PseudonymKeyList,
+        PutCertificatesRequest, PutCertificatesResponse, SubmitCommandRequest,
+        SubmitCommandResponse, WatchContainmentRequest, control_server::Control,
     },
 };
 use tonic::{Request, Status};
@@ -61,10 +61,22 @@ grpc_service! {
         fn put_certificates(PutCertificatesRequest) -> PutCertificatesResponse;
         fn get_certificates(GetCertificatesRequest) -> GetCertificatesResponse;
         fn list_token_keys(ListTokenKeysRequest) -> ListTokenKeysResponse;
+        fn list_pseudonym_keys(ListPseudonymKeysRequest) -> PseudonymKeyList;
     }
 }
 
 impl NodeContext {
+    async fn list_pseudonym_keys(
+        &self,
+        request: Request<ListPseudonymKeysRequest>,
+    ) -> Result<PseudonymKeyList, Status> {
+        let (caller, request) = authenticate(request)?;
+        self.check_tenant(&caller, Rpc::ListPseudonymKeys, &request.tenant_id)?;
+
+        self.read_applied(move |applied| listing::pseudonym_keys(applied, &request.tenant_id))
+            .await
+    }
+
     async fn submit_command(
         &self,
         request: Request<SubmitCommandRequest>,

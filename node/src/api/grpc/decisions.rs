@@ -75,10 +75,14 @@ impl NodeContext {
         let (caller, request) = authenticate(request)?;
         if !request.collector_id.is_empty() {
             self.check_begun()?;
-            check_collector(&self.state.view(), &caller, &request.collector_id)?;
-            return self
-                .read_applied(move |applied| listing::active_rules(applied, request.known_index))
-                .await;
+            let collector = check_collector(&self.state.view(), &caller, &request.collector_id)?;
+            let tenant = collector.registration.unwrap_or_default().tenant_id;
+            let read = move |applied: &StateDb| {
+                let mut rules = listing::active_rules(applied, request.known_index)?;
+                rules.exceptions = Vec::from_iter(listing::exceptions_of(applied, &tenant)?);
+                Ok(rules)
+            };
+            return self.read_applied(read).await;
         }
 
         // Rules apply to the events of every tenant, so a role for any tenant suffices.
@@ -113,6 +117,17 @@ impl NodeContext {
         };
         let (bundle, apply_version) = self.read_applied(read).await?;
 
+        let read = move |applied: &StateDb| match request.exceptions_digest.as_slice() {
+            [] if request.activated_index == 0 => listing::exceptions_in_force(applied),
+            [] => Ok(Vec::new()),
+            digest => listing::exceptions_by_digest(applied, digest).map(Vec::from_iter),
+        };
+        let mut exceptions = self.read_applied(read).await?;
+        exceptions.retain(|it| {
+            self.check_tenant(&caller, Rpc::GetRules, &it.tenant_id)
+                .is_ok()
+        });
+
         Ok(GetRulesResponse {
             rule_set,
             rules,
@@ -122,6 +137,7 @@ impl NodeContext {
             bundle,
             entry: Vec::new(),
             apply_version,
+            exceptions,
         })
     }
 

@@ -104,6 +104,7 @@ fn author(entry: &[u8]) -> Option<String> {
         | Body::StateCommitment(_)
         | Body::AccessRecorded(_)
         | Body::ErasureDeferred(_)
+        | Body::ErasureCarriedOut(_)
         | Body::LogEnded(_)
         | Body::InheritedCollector(_)
         | Body::InheritedPasskey(_) => None,

@@ -54,6 +54,7 @@ grpc_service! {
         fn search_payloads(v1::SearchPayloadsRequest) -> ResponseStream<v1::SearchPayloadsResponse>;
         fn get_erasure(v1::GetErasureRequest) -> v1::GetErasureResponse;
         fn get_retention(GetRetentionRequest) -> RetentionReport;
+        fn preview_release(v1::PreviewReleaseRequest) -> v1::PreviewReleaseResponse;
     }
 }
 

@@ -131,6 +131,12 @@ fn status_builder(refusal: &Refusal) -> StatusBuilder {
                 .with("hold", hold)
                 .with("entry", recorded)
         }
+        Refusal::ErasureWaits { hold, recorded } => {
+            StatusBuilder::new(FailedPrecondition, Reason::ErasureDeferred)
+                .with("hold", hold)
+                .with("entry", recorded)
+                .with("standing", 1)
+        }
         Refusal::BelowRetentionFloor { floor, .. } => {
             StatusBuilder::new(InvalidArgument, Reason::BelowRetentionFloor)
                 .with("floor_days", floor)

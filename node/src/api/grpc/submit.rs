@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures::{Stream, StreamExt as _, stream};
-use proofline_ledger::{EntryIndex, Outcome, PreparedItem, Refusal, entry};
+use proofline_ledger::{EntryIndex, Outcome, PreparedItem, Refusal, entry, listing};
 use proofline_proto::{
     peer::{Item, ProposeRequest, ProposeResponse, item, propose_response},
     v1,
@@ -18,6 +18,7 @@ use tonic_types::StatusExt as _;
 use super::{
     NodeContext,
     forwarded_request::ForwardedRequest,
+    privacy_check,
     status::{
         contradicted, fault_status, leader_unreachable, no_leader, refusal_status, replayed_entry,
         retry_stale_signature_check,
@@ -108,8 +109,18 @@ impl NodeContext {
     async fn prepare(&self, item: item::Item) -> Result<CheckedSubmission, Status> {
         let cost = ParseCost::of(&item);
         let origin = self.newest_origin();
-        let checked = run_by_cost(cost, move || (prepare(&item, &origin), item)).await;
-        let (prepared, item) = checked.map_err(|_| Status::internal("parsing was interrupted"))?;
+        let needs_check = self.needs_privacy_check(&item)?;
+        let checked = run_by_cost(cost, move || {
+            let withheld = match &item {
+                item::Item::Batch(batch) if needs_check => privacy_check::withhold(batch),
+                _ => None,
+            };
+            let withheld = withheld.map(item::Item::CheckedBatch);
+            (prepare(&item, withheld.as_ref(), &origin), item, withheld)
+        })
+        .await;
+        let (prepared, item, withheld) =
+            checked.map_err(|_| Status::internal("parsing was interrupted"))?;
 
         let prepared = match prepared? {
             // A signature covers the log's origin, so an item that was signed for an ended log
@@ -130,8 +141,20 @@ impl NodeContext {
             self.check_successor(command).await?;
         }
 
-        let submission = Submission::new(Item { item: Some(item) }, prepared);
+        let item = withheld.or(Some(item));
+        let submission = Submission::new(Item { item }, prepared);
         Ok(CheckedSubmission::New(Box::new(submission)))
+    }
+
+    fn needs_privacy_check(&self, item: &item::Item) -> Result<bool, Status> {
+        match item {
+            item::Item::Batch(batch) if !privacy_check::is_filtered(batch) => {
+                let collector = listing::collector(&*self.state.view(), &batch.collector_id);
+                let collector = collector.map_err(|fault| fault_status(&fault))?;
+                Ok(collector.is_some_and(|it| it.privacy_check))
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Finds the leader, waiting for an election in progress.
@@ -361,18 +384,24 @@ async fn run_by_cost<T: Send + 'static>(
     }
 }
 
-fn prepare(item: &item::Item, origin: &str) -> Result<PreparedItem, Status> {
+/// `withheld` takes the place of a batch that has failed the privacy check.
+fn prepare(
+    item: &item::Item,
+    withheld: Option<&item::Item>,
+    origin: &str,
+) -> Result<PreparedItem, Status> {
     match item {
         item::Item::Batch(_)
         | item::Item::OpenLane(_)
         | item::Item::Command(_)
         | item::Item::Access(_) => {
             let item = Item {
-                item: Some(item.clone()),
+                item: Some(withheld.unwrap_or(item).clone()),
             };
             Ok(PreparedItem::new(item, origin))
         }
         item::Item::Genesis(_)
+        | item::Item::CheckedBatch(_)
         | item::Item::Checkpoint(_)
         | item::Item::Delivery(_)
         | item::Item::Commitment(_) => Err(Status::invalid_argument("not a submission")),

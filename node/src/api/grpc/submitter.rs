@@ -57,7 +57,10 @@ fn action(command: &SignedCommand) -> Option<Action> {
     command.decode_action().ok()
 }
 
-fn tenant_of_containment(applied: &StateDb, id: u64) -> Result<Option<String>, StoreFault> {
+pub(super) fn tenant_of_containment(
+    applied: &StateDb,
+    id: u64,
+) -> Result<Option<String>, StoreFault> {
     let next = listing::containments(
         applied,
         "*",
@@ -73,7 +76,7 @@ fn tenant_of_containment(applied: &StateDb, id: u64) -> Result<Option<String>, S
     Ok(target.map(|target| target.tenant_id))
 }
 
-fn tenant_of_hold(applied: &StateDb, id: u64) -> Result<Option<String>, StoreFault> {
+pub(super) fn tenant_of_hold(applied: &StateDb, id: u64) -> Result<Option<String>, StoreFault> {
     let target = listing::hold(applied, id)?.and_then(|hold| hold.target);
     Ok(target.map(|target| target.tenant_id))
 }

@@ -46,6 +46,7 @@ fn change() -> Containment {
         incident_id: "4711".to_owned(),
         incomplete: false,
         in_use: Vec::new(),
+        ..Default::default()
     }
 }
 

@@ -72,6 +72,7 @@ impl EntryKeys {
                 | Body::StateCommitment(_)
                 | Body::AccessRecorded(_)
                 | Body::ErasureDeferred(_)
+                | Body::ErasureCarriedOut(_)
                 | Body::LogEnded(_)
                 | Body::InheritedCollector(_)
                 | Body::InheritedPasskey(_),

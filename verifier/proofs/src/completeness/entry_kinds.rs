@@ -93,6 +93,7 @@ fn named_tenant(entry: &LogEntry) -> Option<String> {
             ),
         },
         Body::Genesis(_)
+        | Body::ErasureCarriedOut(_)
         | Body::Equivocation(_)
         | Body::LaneOpened(_)
         | Body::LaneClosed(_)
@@ -122,7 +123,7 @@ pub fn kinds_of(entry: &LogEntry) -> Vec<EntryKind> {
         (_, Some(Action::OpenIncident(_) | Action::AdvanceIncident(_))) => EntryKind::Incident,
         (_, Some(Action::SignOffReview(_))) => EntryKind::Review,
         (_, Some(Action::SealSession(_))) => EntryKind::Seal,
-        (_, Some(_)) => EntryKind::Change,
+        (Body::ErasureCarriedOut(_), _) | (_, Some(_)) => EntryKind::Change,
         (Body::Rejection(rejection), None)
             if matches!(
                 rejection.reason(),

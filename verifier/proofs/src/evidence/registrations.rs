@@ -190,6 +190,9 @@ pub(super) fn replay(
     for entry in proven.iter().skip(1) {
         match &entry.body {
             Body::Command(command) => registry.admit(entry, command)?,
+            Body::ErasureDeferred(deferred) => registry.check_deferred(entry, deferred)?,
+            // Unsigned. It counts only together with its order.
+            Body::ErasureCarriedOut(_) => (),
             // Inherited keys carry no signatures, so only a successor log may have them.
             Body::InheritedCollector(collector) if genesis.predecessor.is_some() => {
                 registry.inherit(entry.index, collector)
@@ -207,7 +210,6 @@ pub(super) fn replay(
             | Body::OutletDelivery(_)
             | Body::StateCommitment(_)
             | Body::AccessRecorded(_)
-            | Body::ErasureDeferred(_)
             | Body::LogEnded(_)
             | Body::InheritedCollector(_)
             | Body::InheritedPasskey(_) => {

@@ -576,6 +576,7 @@ impl<'a> SessionPart<'a> {
             | Body::StateCommitment(_)
             | Body::AccessRecorded(_)
             | Body::ErasureDeferred(_)
+            | Body::ErasureCarriedOut(_)
             | Body::LogEnded(_)
             | Body::InheritedCollector(_)
             | Body::InheritedPasskey(_) => None,
@@ -629,6 +630,7 @@ impl<'a> SessionPart<'a> {
             | Body::StateCommitment(_)
             | Body::AccessRecorded(_)
             | Body::ErasureDeferred(_)
+            | Body::ErasureCarriedOut(_)
             | Body::LogEnded(_)
             | Body::InheritedCollector(_)
             | Body::InheritedPasskey(_) => None,

@@ -75,11 +75,13 @@ commands! { |registry, index|
     [2 Registrar] RegisterNode(it) "node registered" => registry.nodes.extend(it.node.map(|node| (node.node_id, node)));
     [2 Registrar] RetireNode(it) "node retired" => registry.retired.extend(registry.nodes.remove(&it.node_id).map(|node| (index, node)));
     [2 Registrar] ActivateRules(it) "rules activated" => ();
+    [2 Registrar] ActivateExceptions(it) "exceptions activated" => ();
     [2 Registrar] RaiseApplyVersion(it) "apply version raised" => ();
     [2 Registrar] RegisterOutlet(it) "outlet registered" => ();
     [2 Registrar] RemoveOutlet(it) "outlet removed" => ();
     [2 Registrar] EraseSubject(it) "erasure ordered" => ();
     [2 Registrar] ErasePayloads(it) "erasure of payloads ordered" => ();
+    [2 Registrar] WithdrawErasure(it) "erasure withdrawn" => ();
     [2 Registrar] SetRetention(it) "retention set" => ();
     [2 Registrar] RegisterTokenKey(it) "token key registered", names Collector(&it.collector_id) => ();
     [2 Registrar] EndLog(it) "end of the log ordered" => ();
@@ -89,6 +91,8 @@ commands! { |registry, index|
     [1 Registrar] RevokeCollector(it) "collector revoked", names Collector(&it.collector_id) =>
         registry.collectors.change(it.collector_id, index, None);
     [1 Registrar] RevokeTokenKey(it) "token key revoked" => ();
+    [1 Registrar] ChangePseudonymKeys(it) "pseudonym keys changed" => ();
+    [1 Registrar] SetPrivacyCheck(it) "privacy check set", names Collector(&it.collector_id) => ();
     [1 Registrar] RegisterAgent(it) "agent registered", names Agent(&it.tenant_id, &it.agent_id) => ();
     [1 Registrar] RevokeAgent(it) "agent revoked", names Agent(&it.tenant_id, &it.agent_id) => ();
     // A suspended agent needs two signers, but the command does not show that state: only a replay

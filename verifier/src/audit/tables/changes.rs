@@ -117,14 +117,16 @@ impl ChangeRows {
 /// Returns the category of a command, and the field that names its subject.
 fn subject_of(action: &Action) -> (&'static str, &'static str) {
     match action {
-        Action::ActivateRules(_) => ("rules", ""),
+        Action::ActivateRules(_) | Action::ActivateExceptions(_) => ("rules", ""),
         Action::DeclarePurpose(_) => ("access", "purpose_id"),
         Action::GrantRole(_) | Action::RevokeRole(_) => ("access", "grant.spiffe_id"),
         Action::RegisterOperator(_) => ("access", "operator.operator_id"),
         Action::RevokeOperator(_) | Action::RegisterPasskey(_) | Action::RevokePasskey(_) => {
             ("access", "operator_id")
         }
-        Action::RegisterCollector(_) | Action::RevokeCollector(_) => ("access", "collector_id"),
+        Action::RegisterCollector(_) | Action::RevokeCollector(_) | Action::SetPrivacyCheck(_) => {
+            ("access", "collector_id")
+        }
         Action::RegisterTokenKey(_) => ("access", "key.key_id"),
         Action::RevokeTokenKey(_) => ("access", "key_id"),
         Action::RegisterAgent(_) | Action::RevokeAgent(_) | Action::ChangeAgentState(_) => {
@@ -136,7 +138,8 @@ fn subject_of(action: &Action) -> (&'static str, &'static str) {
         Action::ReleaseHold(_) => ("data", "hold_id"),
         Action::EraseSubject(_) => ("data", "subject"),
         Action::ErasePayloads(_) => ("data", "session_ids"),
-        Action::SetRetention(_) => ("data", ""),
+        Action::WithdrawErasure(_) => ("data", "order_index"),
+        Action::SetRetention(_) | Action::ChangePseudonymKeys(_) => ("data", ""),
         Action::RegisterOutlet(_) => ("ledger", "outlet.outlet_id"),
         Action::RemoveOutlet(_) | Action::ResumeOutlet(_) | Action::VerifyOutlet(_) => {
             ("ledger", "outlet_id")

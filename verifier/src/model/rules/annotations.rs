@@ -12,6 +12,8 @@ pub struct Rule {
     pub codes: Vec<String>,
     /// Its `@description`; empty if it has none.
     pub description: String,
+    /// The tenant of an exception; `None` for a rule.
+    pub tenant: Option<String>,
     /// Its text, without comments and without spaces between tokens.
     tokens: String,
 }
@@ -50,6 +52,8 @@ pub(super) fn parse(text: &str) -> BTreeMap<String, Rule> {
                     id = value;
                 } else if rule.tokens.ends_with("@description(") {
                     rule.description = value;
+                } else if rule.tokens.ends_with("@tenant(") {
+                    rule.tenant = Some(value);
                 } else if rule.tokens.ends_with("@asi(") {
                     let codes = value
                         .split(',')

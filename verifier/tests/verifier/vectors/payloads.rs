@@ -41,6 +41,7 @@ fn erase(world: &mut World, tenant: &str, subject: &str) -> u64 {
         issuer,
         subject: subject.to_owned(),
         ground,
+        ..Default::default()
     };
     world.command(
         v1::command::Action::EraseSubject(erase),
@@ -240,6 +241,7 @@ fn third_version_vectors() -> Vec<Vector> {
                 entry_index,
                 digests,
                 ground: "a secret".to_owned(),
+                ..Default::default()
             };
             world.command(
                 v1::command::Action::ErasePayloads(erase),

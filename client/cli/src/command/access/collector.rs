@@ -32,6 +32,28 @@ pub(crate) enum CollectorCommand {
         #[command(flatten)]
         signing: SigningArguments,
     },
+    /// Switch the leader's check of a collector's events for secrets and e-mail addresses
+    #[command(after_help = "\
+The leader rejects each such event of a collector that does not run Proofline's privacy filter. The check is on for new collectors. \
+Let a collector deliver its journal before you switch it on: events that are signed cannot be corrected.
+
+Example:
+  proofline access collector privacy-check gateway on --tenant acme --reason 'journal drained'")]
+    PrivacyCheck {
+        /// Collector id
+        id: String,
+        /// Whether to check
+        #[arg(value_parser = ["on", "off"])]
+        state: String,
+        /// Tenant of the collector
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Reason, recorded in the log
+        #[arg(long)]
+        reason: String,
+        #[command(flatten)]
+        signing: SigningArguments,
+    },
     /// List collectors
     #[command(after_help = "Examples:\n  \
                       proofline access collector list\n  \
@@ -103,6 +125,21 @@ pub(super) async fn run(
             });
             submit(action, &signing, connection).await
         }
+        CollectorCommand::PrivacyCheck {
+            id,
+            state,
+            tenant,
+            reason,
+            signing,
+        } => {
+            let action = Action::SetPrivacyCheck(v1::SetPrivacyCheck {
+                tenant_id: tenant,
+                collector_id: id,
+                enabled: state == "on",
+                reason,
+            });
+            submit(action, &signing, connection).await
+        }
         CollectorCommand::List { tenant } => list(tenant.as_deref(), connection).await,
         CollectorCommand::Head { id, lane } => head(id, lane, connection).await,
     }
@@ -159,10 +196,15 @@ fn row(collector: &v1::CollectorSummary) -> [String; 6] {
         .collect();
     let state = match collector.revoked_at_index {
         0 => format!(
-            "registered at {}{}",
+            "registered at {}{}{}",
             collector.valid_from_index,
             if registration.no_history {
                 ", no history"
+            } else {
+                ""
+            },
+            if collector.privacy_check {
+                ", privacy check"
             } else {
                 ""
             }

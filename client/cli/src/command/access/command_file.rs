@@ -18,7 +18,8 @@ use crate::{
     command::{
         profile_policy::install_after_recovery,
         signing::{
-            await_successor, command_text, next_signatory, rule_changes_text, send, written,
+            await_successor, command_text, next_signatory, release_text, rule_changes_text, send,
+            written,
         },
     },
     output::CommandOutput,
@@ -76,6 +77,7 @@ pub(super) async fn run(
                     .iter()
                     .map(|changes| format!("\n{}", rule_changes_text(changes))),
             );
+            text += &release_effects(&command, &connect).await;
             Ok(CommandOutput::new(text, document))
         }
         CommandFileCommand::Sign {
@@ -96,6 +98,7 @@ pub(super) async fn run(
             if let Some(changes) = rule_changes(&command, &connect).await {
                 err!("{}", rule_changes_text(&changes));
             }
+            err!("{}", release_effects(&command, &connect).await);
             if !yes {
                 let instead =
                     "check the command with `proofline access command show`, then give --yes";
@@ -111,7 +114,36 @@ pub(super) async fn run(
                 Ok(written(&command, &file)?.into())
             }
         }
-        CommandFileCommand::Submit { file } => submit(CommandFile::read(&file)?, &connect()?).await,
+        CommandFileCommand::Submit { file } => {
+            let command = CommandFile::read(&file)?;
+            err!("{}", release_effects(&command, &connect).await);
+            submit(command, &connect()?).await
+        }
+    }
+}
+
+/// Says what a release would destroy. Signing works without a profile, so a failure only warns.
+async fn release_effects(
+    command: &CommandFile,
+    connect: impl Fn() -> Result<Connection>,
+) -> String {
+    if !matches!(
+        command.action(),
+        Action::Release(_) | Action::ReleaseHold(_)
+    ) {
+        return String::new();
+    }
+
+    let connection = connect().and_then(|connection| {
+        command.check_ledger(&connection.profile.origin)?;
+        Ok(connection)
+    });
+    match connection {
+        Ok(connection) => release_text(command.action(), &connection).await,
+        Err(error) => format!(
+            "warning: could not check what this release erases or lets expire: {}\n",
+            escape(&in_one_line(&error))
+        ),
     }
 }
 
@@ -120,18 +152,20 @@ async fn rule_changes(
     command: &CommandFile,
     connect: impl Fn() -> Result<Connection>,
 ) -> Option<RuleChanges> {
-    let Action::ActivateRules(activation) = command.action() else {
-        return None;
+    let replaced = match command.action() {
+        Action::ActivateRules(_) => "ALL rules and tool maps in force",
+        Action::ActivateExceptions(_) => "all exceptions of its tenant",
+        _ => return None,
     };
     let comparing = async {
         let connection = connect()?.with_short_timeout();
         command.check_ledger(&connection.profile.origin)?;
-        RuleChanges::of_command(activation, &connection).await
+        RuleChanges::of_command(command.action(), &connection).await
     };
 
     let warn = |error: &anyhow::Error| {
         errln!(
-            "warning: this command replaces ALL rules and tool maps in force, and what it removes \
+            "warning: this command replaces {replaced}, and what it removes \
              could not be checked: {}",
             escape(&in_one_line(error))
         );

@@ -44,7 +44,7 @@ pub(crate) enum KeysCommand {
     Tenant(TenantKeysArguments),
 }
 
-pub(super) fn run(
+pub(super) async fn run(
     command: KeysCommand,
     connect: impl FnOnce() -> Result<Connection>,
 ) -> Result<CommandOutput> {
@@ -67,7 +67,7 @@ pub(super) fn run(
             durable::write_secret_file(&file, pem.as_bytes(), IfExists::Replaced)?;
             Ok(show(&file, &key))
         }
-        KeysCommand::Tenant(arguments) => tenant_keys::run(&arguments, &connect()?),
+        KeysCommand::Tenant(arguments) => tenant_keys::run(&arguments, &connect()?).await,
         KeysCommand::Show { file } => Ok(show(&file, &read_key(&file)?)),
     }
 }

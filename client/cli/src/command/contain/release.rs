@@ -13,7 +13,7 @@ use crate::{
     output::CommandOutput,
 };
 
-/// Releases a containment, and says if its hold stays.
+/// Releases a containment, and says whether its hold has ended with it.
 pub(super) async fn alone(
     command: v1::Release,
     tenant: &str,
@@ -22,13 +22,25 @@ pub(super) async fn alone(
 ) -> Result<CommandOutput> {
     let id = command.containment_id;
     let mut submission = release(command, tenant, signing, connection).await?;
+    let Some(index) = submission.committed().map(|it| it.index.0) else {
+        return Ok(submission.into());
+    };
 
-    if submission.committed().is_some()
-        && let Ok(Some(hold)) = own_hold(id, tenant, &connection.with_short_timeout()).await
-    {
-        submission.text += &format!(
-            "its hold {hold} stays, and defers erasures: proofline payload hold release {hold}\n"
-        );
+    let holds =
+        views::retention::holds(tenant, Listing::All, &connection.with_short_timeout()).await;
+    let mut holds = holds.iter().flat_map(|list| &list.holds);
+    match holds.find(|it| it.containment_id == id) {
+        Some(hold) if hold.released_by_index == index => {
+            submission.text += &format!("its hold {} has ended with it\n", hold.hold_id);
+            submission.details().released_hold = Some(hold.hold_id.into());
+        }
+        Some(hold) if hold.released_by_index == 0 => {
+            let hold = hold.hold_id;
+            submission.text += &format!(
+                "its hold {hold} stays, and defers erasures: proofline payload hold release {hold}\n"
+            );
+        }
+        Some(_) | None => (),
     }
     Ok(submission.into())
 }

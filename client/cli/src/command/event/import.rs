@@ -89,7 +89,9 @@ async fn import<R: ImportReader>(
     let since = Instant::now();
     let mut import = Import::new(arguments, payloads, &connection)?;
     let tenant = arguments.tenant.as_deref().unwrap_or_default();
-    let pseudonyms = privacy::pseudonyms(arguments, tenant, &connection)?;
+    let keys = import.privacy.fetch_key_list(&import.collector_id).await;
+    keys.context("nothing was imported")?;
+    let pseudonyms = privacy::pseudonyms(arguments, tenant, &import.privacy, &connection)?;
     let owner = EventOwner::of(arguments, pseudonyms, Some(import.privacy.clone()));
 
     // A ledger that remembers every imported id needs no journal to recognize a repeat.
@@ -184,15 +186,17 @@ impl Import {
         payloads: Option<&Path>,
         connection: &Connection,
     ) -> Result<Self> {
+        let keys = privacy::tenant_keys(arguments, connection);
+        let privacy = Privacy::with_keys(&connection.client, keys);
         Ok(Self {
             // The import filters each event itself, because digests and file names derive from the
             // filtered session id.
-            collector: arguments.lane.open(connection)?.without_privacy_filter(),
+            collector: arguments
+                .lane
+                .open(connection)?
+                .filtered_by_caller(privacy.clone()),
             collector_id: arguments.lane.named(connection)?.id,
-            privacy: Privacy::with_keys(
-                &connection.client,
-                privacy::tenant_keys(arguments, connection),
-            ),
+            privacy,
             payloads: payloads.map(PayloadStore::open).transpose()?,
             maps: LoadedMaps::default(),
             history: HistoryMarker::new(arguments.history_after, HistorySupport::Yes)?,

@@ -127,6 +127,13 @@ impl AuditFile {
                 .with_context(|| path.display().to_string())?;
         }
 
+        for entry in self.audit.iter().flat_map(|it| it.foreign_exceptions()) {
+            errln!(
+                "warning: its proofs need entry {entry}, which holds exceptions of other tenants \
+                 and their reason. Every reader of the file can see those"
+            );
+        }
+
         match compared(
             &self.checked,
             connection.compare_newest(&self.checkpoint, &self.held_before),

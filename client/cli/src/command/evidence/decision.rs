@@ -34,6 +34,9 @@ struct DecisionFile {
     facts: String,
     /// Exact text of the rules that were in force.
     rules: String,
+    /// Exact text of the tenant's own exceptions, if one of them applied.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    exceptions: String,
 }
 
 #[derive(Debug, Subcommand)]
@@ -81,6 +84,7 @@ async fn export(index: u64, out: &Path, connection: &Connection) -> Result<Comma
         proof: proof.encode(),
         facts: hex::encode(facts.facts),
         rules: rules_at(index, connection).await?,
+        exceptions: exceptions_of(proof.entry.as_deref(), connection).await?,
     };
     let text = format!("{}\n", serde_json::to_string_pretty(&decision_file)?);
     write_file(out, text.as_bytes(), IfExists::Replaced)
@@ -116,6 +120,24 @@ async fn rules_at(index: u64, connection: &Connection) -> Result<String> {
         ),
         None => bail!("no rules were in force at entry {index}"),
     }
+}
+
+/// Returns the exceptions that the decision in an entry names.
+async fn exceptions_of(entry: Option<&[u8]>, connection: &Connection) -> Result<String> {
+    let core = entry.map(v1::EntryCore::of_entry).transpose()?;
+    let decision = core.and_then(|core| core.decision).unwrap_or_default();
+    if decision.exceptions_digest.is_empty() {
+        return Ok(String::new());
+    }
+
+    let request = v1::GetRulesRequest {
+        exceptions_digest: decision.exceptions_digest,
+        ..Default::default()
+    };
+    let found = connection.client.send(&request).await?.exceptions.pop();
+    Ok(found
+        .context("the node lacks the exceptions that the decision names")?
+        .exceptions)
 }
 
 fn check(file: &Path, policy: &Path) -> Result<CommandOutput> {
@@ -214,8 +236,17 @@ fn compare(decision_file: &DecisionFile) -> Result<DecisionComparison> {
     };
 
     let exact = hex::decode(&decision_file.facts).context("the facts are not hex")?;
-    let rules = RuleSet::parse_activated(&decision_file.rules)
-        .map_err(|problems| anyhow::anyhow!("the rules have {} problems", problems.len()))?;
+    let invalid = |problems: Vec<_>| anyhow::anyhow!("the rules have {} problems", problems.len());
+    let mut rules = RuleSet::parse_activated(&decision_file.rules).map_err(invalid)?;
+    let mut exceptions_digest = Vec::new();
+    if !decision_file.exceptions.is_empty() {
+        let own = v1::TenantExceptions {
+            exceptions: decision_file.exceptions.clone(),
+            ..Default::default()
+        };
+        exceptions_digest.extend(RuleSet::parse(&own.exceptions).map_err(invalid)?.digest().0);
+        rules = rules.adding(&[own]).map_err(invalid)?;
+    }
 
     let mut mistakes = Vec::new();
     if proofline_ledger::facts_digest(&exact).0.as_slice() != decision.facts_digest {
@@ -223,6 +254,9 @@ fn compare(decision_file: &DecisionFile) -> Result<DecisionComparison> {
     }
     if rules.digest().0.as_slice() != decision.rule_set_digest {
         mistakes.push("the entry commits to other rules".to_owned());
+    }
+    if exceptions_digest != decision.exceptions_digest {
+        mistakes.push("the entry commits to other exceptions".to_owned());
     }
 
     let facts = v1::Facts::decode(exact.as_slice())?;

@@ -1,22 +1,20 @@
-//! `proofline payload erase` and `proofline payload status`
+//! `proofline payload erase` and `proofline payload withdraw`
+
+use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_client::{CommandError, Reason};
+use proofline_ledger::limits::ERASED_QUOTES_MAX;
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::escape;
-use proofline_views::{
-    self as views, Connection, describe,
-    error::could_not_check,
-    names,
-    retention::{RelayDeadline, WaitingErasures},
-};
+use proofline_views::{self as views, Connection, error::could_not_check, names, retention::Quote};
 
 use crate::{
     arguments::SigningArguments,
-    command::signing::{Submission, sign_and_submit, submit},
+    command::signing::{sign_and_submit, submit},
     exit::Exit,
-    output::{CommandOutput, facts, table, waiting_lines},
+    output::CommandOutput,
     prompt,
 };
 
@@ -25,17 +23,17 @@ use crate::{
 pub(crate) struct TargetArguments {
     /// Tenant
     #[arg(long, env = "PROOFLINE_TENANT")]
-    tenant: String,
+    pub(super) tenant: String,
     /// Identity provider that the subject belongs to
     #[arg(long, default_value = "", conflicts_with_all = ["session", "entry"])]
-    issuer: String,
+    pub(super) issuer: String,
     /// Subject of the person as in events, or their e-mail address: the payloads of their
     /// sessions, and those that they own
     #[arg(long = "person", aliases = ["principal", "subject"], group = "target", required_unless_present_any = ["session", "entry"])]
-    subject: Option<String>,
+    pub(super) subject: Option<String>,
     /// A session
     #[arg(long, value_name = "ID", group = "target")]
-    session: Option<String>,
+    pub(super) session: Option<String>,
     /// An entry index
     #[arg(long, value_name = "N", group = "target", value_parser = clap::value_parser!(u64).range(1..))]
     entry: Option<u64>,
@@ -48,11 +46,13 @@ Examples:
   proofline payload erase --entry 41 --tenant acme --ground 'leaked token' --signer alice=alice.key.pem --signer bob=bob.key.pem
 
 --session includes the sessions of its sub-agents. --entry includes every entry of the same session that commits to the same
-digest, such as the retry after an approval, even if it comes later. It names the entries that only quote a part of it.
+digest, such as the retry after an approval, even if it comes later. It also includes the payloads that quote a part of it.
 
-Exit code 7: the same subject has payloads under another issuer, which need a command of their own.
+Exit code 7: payloads under another issuer, or quotations, need a command of their own. Exit code 4: this profile lacks a pseudonym key, or \
+the quotations could not be looked up.
 
-Entries and proofs stay valid. A hold on any of the payloads defers the erasure (`proofline payload hold list`).")]
+Entries and proofs stay valid. A hold on any of the payloads defers the erasure, and the ledger carries it out when its last hold ends \
+(`proofline payload hold list`).")]
 pub(crate) struct EraseArguments {
     #[command(flatten)]
     target: TargetArguments,
@@ -68,7 +68,7 @@ pub(crate) struct EraseArguments {
 
 impl TargetArguments {
     /// Takes the issuer out of a person who was given as "ISSUER SUBJECT".
-    fn split_person(&mut self) {
+    pub(super) fn split_person(&mut self) {
         if self.issuer.is_empty()
             && let Some(typed) = self.subject.take()
         {
@@ -147,6 +147,7 @@ pub(super) async fn erase(
 
     target.split_person();
     target.offer_match(connection).await?;
+    let standing = views::retention::takes_standing_orders(connection).await;
 
     if let Some(subject) = target.subject {
         let erasure = v1::EraseSubject {
@@ -154,6 +155,7 @@ pub(super) async fn erase(
             issuer: target.issuer,
             subject,
             ground,
+            standing,
         };
         let others = under_other_issuers(
             &erasure.tenant_id,
@@ -183,31 +185,89 @@ pub(super) async fn erase(
             .value
     };
 
-    let entry = command.entry_index;
-    let action = Action::ErasePayloads(v1::ErasePayloads { ground, ..command });
-    let mut submission = sign_and_submit(action, &signing, connection).await?;
-    if entry != 0 {
-        name_quotes(&mut submission, entry, connection).await;
+    let mut command = v1::ErasePayloads {
+        ground,
+        standing,
+        ..command
+    };
+    let mut quotes = quotes_of(command.entry_index, connection).await;
+    if let Some(quotes) = quotes.as_mut().filter(|_| standing) {
+        let named = quotes.drain(..quotes.len().min(ERASED_QUOTES_MAX));
+        let named: BTreeSet<_> = named
+            .map(|it| (it.payload.session_id, it.payload.digest))
+            .collect();
+        let payload = |(session_id, digest)| v1::QuotingPayload { session_id, digest };
+        command.quotes = named.into_iter().map(payload).collect();
     }
-    Ok(submission.into())
+
+    let action = Action::ErasePayloads(command);
+    let mut submission = sign_and_submit(action, &signing, connection).await?;
+    submission.text += &quote_lines(quotes.as_deref());
+    submission.details().quoted_by = quotes.iter().flatten().map(|it| it.index.into()).collect();
+    Ok(with_quotes(submission.into(), quotes.as_deref()))
 }
 
-/// Names the entries that keep a part of an entry's content.
-async fn name_quotes(submission: &mut Submission, entry: u64, connection: &Connection) {
-    match views::retention::quoting(entry, connection).await {
-        Ok(quoting) => {
-            for index in &quoting {
-                submission.text += &format!(
-                    "entry {index} may quote it, and needs an erasure of its own: proofline payload erase --entry {index}\n"
-                );
-            }
-            submission.details().quoted_by = quoting.into_iter().map(Into::into).collect();
-        }
-        Err(error) => errln!(
-            "warning: {}",
-            escape(&could_not_check("which entries quote it", &error))
-        ),
+/// Returns the payloads that quote an entry; `None` if they could not be looked up.
+pub(super) async fn quotes_of(entry: u64, connection: &Connection) -> Option<Vec<Quote>> {
+    if entry == 0 {
+        return Some(Vec::new());
     }
+
+    let warn = |error: &anyhow::Error| {
+        let warning = could_not_check("which entries quote it", error);
+        errln!("warning: {}", escape(&warning));
+    };
+    let quotes = views::retention::quoting(entry, connection).await;
+    quotes.inspect_err(warn).ok()
+}
+
+pub(super) fn quote_lines(left: Option<&[Quote]>) -> String {
+    let line = |Quote { index, .. }: &Quote| {
+        format!(
+            "entry {index} may quote it, and needs an erasure of its own: proofline payload erase --entry {index}\n"
+        )
+    };
+    left.into_iter().flatten().map(line).collect()
+}
+
+/// An entry is not erased while a quotation of it may be left.
+pub(super) fn with_quotes(output: CommandOutput, left: Option<&[Quote]>) -> CommandOutput {
+    match (output.exit, left) {
+        (Exit::Done, None) => output.with_exit(Exit::Undecided),
+        (Exit::Done, Some([_, ..])) => output.with_exit(Exit::Degraded),
+        _ => output,
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+`proofline payload hold list` shows the erasures that wait, each with its entry.
+
+Example:
+  proofline payload withdraw 57 --tenant acme --reason 'request withdrawn' --signer alice=alice.key.pem --signer bob=bob.key.pem")]
+pub(crate) struct WithdrawArguments {
+    /// Entry that recorded the deferred erasure
+    entry: u64,
+    /// Tenant
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// Reason, recorded in the log
+    #[arg(long)]
+    reason: String,
+    #[command(flatten)]
+    signing: SigningArguments,
+}
+
+pub(super) async fn withdraw(
+    arguments: WithdrawArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let action = Action::WithdrawErasure(v1::WithdrawErasure {
+        tenant_id: arguments.tenant,
+        order_index: arguments.entry,
+        reason: arguments.reason,
+    });
+    submit(action, &arguments.signing, connection).await
 }
 
 /// Erases a person under every spelling that has payloads: an address may have pseudonyms of
@@ -277,70 +337,9 @@ fn is_unknown_subject(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(CommandError::Call(call)) if call.has_reason(Reason::UnknownSubject))
 }
 
-/// Returns the spelling of a person whose erasure is furthest behind, among those that entries have
-/// or that were erased.
-async fn least_erased(
-    target: &TargetArguments,
-    typed: &str,
-    connection: &Connection,
-) -> Result<String> {
-    let (all, recorded) =
-        names::subjects(&target.tenant, &target.issuer, typed, connection).await?;
-    if all.len() <= 1 {
-        return Ok(all.first().map_or(typed, String::as_str).to_owned());
-    }
-
-    let mut states = Vec::new();
-    for subject in &all {
-        let request = v1::GetErasureRequest {
-            tenant_id: target.tenant.clone(),
-            issuer: target.issuer.clone(),
-            subject: subject.clone(),
-            ..Default::default()
-        };
-        let found = views::retention::erasure(request, connection).await?.value;
-        let has_keys = found.nodes.iter().any(|node| node.keys > 0);
-        if found.erased_by != 0 || has_keys || recorded.contains(subject) {
-            let is_done = found.nodes.iter().all(|node| found.is_done_on(node));
-            // The lowest rank is furthest behind: never erased, then unfinished, then erased last.
-            let rank = (
-                found.erased_by != 0,
-                is_done,
-                std::cmp::Reverse(found.erased_by),
-            );
-            states.push((rank, subject));
-        }
-    }
-
-    if states.len() > 1 {
-        let listed: Vec<_> = states
-            .iter()
-            .map(|((is_erased, ..), subject)| {
-                format!(
-                    "{} ({})",
-                    escape(subject),
-                    if *is_erased { "erased" } else { "never erased" }
-                )
-            })
-            .collect();
-        errln!(
-            "the log has this person as {}; the one that is furthest behind follows",
-            listed.join(" and ")
-        );
-    }
-
-    Ok(states
-        .into_iter()
-        .min()
-        .map(|(_, subject)| subject)
-        .or(all.first())
-        .map_or(typed, String::as_str)
-        .to_owned())
-}
-
 /// Says under which other issuers the log has the same subject. Returns whether payloads are left
 /// there, or may be.
-async fn under_other_issuers(
+pub(super) async fn under_other_issuers(
     tenant: &str,
     issuer: &str,
     subject: &str,
@@ -387,118 +386,10 @@ async fn under_other_issuers(
     has_payloads
 }
 
-fn with_other_issuers(output: CommandOutput, has_payloads: bool) -> CommandOutput {
+pub(super) fn with_other_issuers(output: CommandOutput, has_payloads: bool) -> CommandOutput {
     if has_payloads && output.exit == Exit::Done {
         output.with_exit(Exit::Degraded)
     } else {
         output
     }
-}
-
-pub(super) async fn status(
-    mut target: TargetArguments,
-    connection: &Connection,
-) -> Result<CommandOutput> {
-    target.split_person();
-    let others = match &target.subject {
-        Some(subject) => {
-            under_other_issuers(&target.tenant, &target.issuer, subject, connection).await
-        }
-        None => false,
-    };
-    let output = status_of(target, connection).await?;
-    Ok(with_other_issuers(output, others))
-}
-
-async fn status_of(mut target: TargetArguments, connection: &Connection) -> Result<CommandOutput> {
-    let mut spellings = Vec::new();
-    if let Some(typed) = &target.subject {
-        (spellings, _) = names::subjects(&target.tenant, &target.issuer, typed, connection).await?;
-        spellings.push(typed.clone());
-        target.subject = Some(least_erased(&target, typed, connection).await?);
-    }
-    if let Some(typed) = &mut target.session {
-        *typed = names::session(&target.tenant, typed, connection)
-            .await?
-            .session_id;
-    }
-
-    let is_subject = target.subject.is_some();
-    let request = v1::GetErasureRequest::from(target);
-    let mut found = views::retention::erasure(request.clone(), connection)
-        .await?
-        .value;
-    let waiting = WaitingErasures::read(&request.tenant_id, connection).await;
-    found.waiting = waiting.concerning(&request, &spellings, connection).await;
-
-    let waiting = waiting_lines(&found.waiting);
-    if found.erased_by == 0 {
-        return Ok(CommandOutput::new(
-            format!("never erased\n{waiting}"),
-            found,
-        ));
-    }
-
-    let is_done = |node: &v1::NodeErasure| found.is_done_on(node);
-    let rows = found.nodes.iter().map(|node| {
-        let state = match (node.error.as_str(), is_done(node)) {
-            ("", true) => format!("destroyed at {}", describe::time(node.destroyed_unix_ns)),
-            ("", false) => "not yet".to_owned(),
-            (error, _) => format!("no answer: {error}"),
-        };
-        let files = match (is_done(node), node.rewritten) {
-            (false, _) => "",
-            (true, true) => "written again",
-            (true, false) => "not written again yet",
-        };
-        [
-            node.node_id.to_string(),
-            node.name.clone(),
-            state,
-            files.to_owned(),
-            node.keys.to_string(),
-        ]
-    });
-    let nodes = if is_subject {
-        table(
-            ["NODE", "NAME", "KEYS FROM BEFORE", "FILES", "KEYS NOW"],
-            rows,
-        )
-    } else {
-        table(
-            ["NODE", "NAME", "PAYLOADS", "FILES"],
-            rows.map(|[node, name, state, files, _]| [node, name, state, files]),
-        )
-    };
-
-    let deadline = |deadline: &Option<RelayDeadline>| match deadline {
-        Some(RelayDeadline {
-            destroyed_by,
-            passed: true,
-        }) => format!("destroyed by {destroyed_by}: that time has passed"),
-        Some(RelayDeadline {
-            destroyed_by,
-            passed: false,
-        }) => format!("may exist until {destroyed_by}"),
-        None => String::new(),
-    };
-    let relays = facts([
-        ("copies on running relays", deadline(&found.relay_copies)),
-        ("of telemetry", deadline(&found.relay_telemetry_copies)),
-    ]);
-
-    let text = format!(
-        "erased at index {}, committed at {}\n\
-         {nodes}\n\
-         {relays}A stopped relay destroys its copies at its next start. Undelivered content is \
-         refused on arrival, and destroyed then.\n{waiting}",
-        found.erased_by,
-        describe::time(found.erased_unix_ns),
-    );
-    let exit = if found.nodes.iter().all(is_done) {
-        Exit::Done
-    } else {
-        Exit::Degraded
-    };
-    Ok(CommandOutput::new(text, found).with_exit(exit))
 }

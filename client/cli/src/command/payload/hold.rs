@@ -18,7 +18,7 @@ pub(crate) enum HoldCommand {
                       proofline payload hold place session run-42 --tenant acme --matter 'case 12' \
                       --authority 'district court' --signer rita=rita.key.pem")]
     Place(Box<HoldArguments>),
-    /// Release a hold; takes two responder keys
+    /// Release a hold, and carry out the erasures that wait only for it; takes two responder keys
     #[command(after_help = "Example:\n  \
                       proofline payload hold release 3 --reason 'case settled' --signer \
                       rita=rita.key.pem --signer sam=sam.key.pem")]

@@ -1,10 +1,10 @@
 //! `proofline rules activate`
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
-use proofline_ledger::{ENGINE, Rule, RuleSet};
+use proofline_ledger::ENGINE;
 use proofline_proto::{
     feature::Feature,
     v1::{self, command::Action},
@@ -12,13 +12,14 @@ use proofline_proto::{
 use proofline_verifier::escape;
 use proofline_views::{self as views, Connection, rules::changes::RuleChanges};
 
-use super::{bundle, dead_rules, pack, readers, simulate, warnings};
+use super::{bundle, dead_rules, exception, pack, readers, simulate, warnings};
 use crate::{
     arguments::SigningArguments,
     command::{
         older_clients,
-        signing::{rule_changes_text, sign_and_submit},
+        signing::{Submission, rule_changes_text, sign_and_submit},
     },
+    exit::Exit,
     output::CommandOutput,
     prompt,
 };
@@ -117,24 +118,25 @@ pub(super) async fn run(
     }
 
     let unmapped = bundle::lost_tools(&active_maps, &maps);
+    let (shared, exceptions) = if Feature::TenantExceptions.is_in(active.apply_version) {
+        exception::split(&set, &active)
+    } else {
+        (set.text().to_owned(), BTreeMap::new())
+    };
+    let keeps_shared = !exceptions.is_empty()
+        && shared.trim_end() == active.rules.trim_end()
+        && maps == active_maps;
+
     let (rules, mut bundle) = if Feature::RuleBundles.is_in(active.apply_version) {
-        bundle::pack(set.text(), maps)?
+        bundle::pack(&shared, maps)?
     } else if !maps.is_empty() {
         bail!(
             "tool maps in the log need apply version 3: omit --tools, or run `proofline cluster \
              upgrade`"
         );
     } else {
-        (set.text().to_owned(), None)
+        (shared, None)
     };
-
-    let has_exception = |set: &RuleSet| set.rules().any(Rule::is_exception);
-    if has_exception(&set) && !active_set.as_ref().is_some_and(has_exception) {
-        errln!(
-            "warning: this is the first exception. Command lines and consoles before release 0.6.0 \
-             cannot parse it, and then fail to approve calls"
-        );
-    }
 
     err!("{}", warnings(&set));
     if let Some(notice) = set.observing_notice() {
@@ -149,7 +151,7 @@ pub(super) async fn run(
             // The signer sees the result first.
             err!("{}", simulate::text(&found, arguments.out.as_deref())?);
             if let Some(cedar) = arguments.rules.exception.to_cedar()? {
-                super::exception::warn_if_unused(&cedar, &found.report);
+                exception::warn_if_unused(&cedar, &found.report);
             }
             (found.digest, Some(found))
         }
@@ -172,24 +174,62 @@ pub(super) async fn run(
         );
     }
 
-    if let Some(bundle) = &mut bundle {
-        bundle::stage(bundle, &arguments.signing, connection).await?;
+    // The shared rules go first: an earlier set may hold exceptions that now move to their tenants.
+    let mut commands = Vec::new();
+    if !keeps_shared {
+        if let Some(bundle) = &mut bundle {
+            bundle::stage(bundle, &arguments.signing, connection).await?;
+        }
+        commands.push(Action::ActivateRules(v1::ActivateRules {
+            rules,
+            bundle,
+            engine: ENGINE.to_owned(),
+            simulation_digest: report.as_bytes().to_vec(),
+            denies_everything: arguments.denies_everything,
+            reason: arguments.reason.clone(),
+        }));
     }
-    let activation = v1::ActivateRules {
-        rules,
-        bundle,
-        engine: ENGINE.to_owned(),
-        simulation_digest: report.as_bytes().to_vec(),
-        denies_everything: arguments.denies_everything,
-        reason: arguments.reason,
-    };
-    let mut submission = sign_and_submit(
-        Action::ActivateRules(activation),
-        &arguments.signing,
-        connection,
-    )
-    .await?;
+    for (tenant_id, text) in exceptions {
+        let (exceptions, bundle) = bundle::pack(&text, Vec::new())?;
+        commands.push(Action::ActivateExceptions(v1::ActivateExceptions {
+            tenant_id,
+            exceptions,
+            bundle,
+            simulation_digest: report.as_bytes().to_vec(),
+            reason: arguments.reason.clone(),
+        }));
+    }
+
+    let mut submission = submit_all(commands, arguments.signing, connection).await?;
     submission.details().simulation = found;
     submission.details().changes = Some(changes);
     Ok(submission.into())
+}
+
+/// Submits commands in order, and returns the first one's document with the text of all. With
+/// `--sign-to FILE`, the second goes to FILE.2, and so on.
+async fn submit_all(
+    commands: Vec<Action>,
+    mut signing: SigningArguments,
+    connection: &Connection,
+) -> Result<Submission> {
+    let mut commands = commands.into_iter();
+    let first = commands.next().expect("an activation has a command");
+    let mut all = sign_and_submit(first, &signing, connection).await?;
+
+    let file = signing.sign_to.take();
+    for (number, action) in (2..).zip(commands) {
+        let what = format!("exceptions of {}", action.tenant_id().unwrap_or_default());
+        signing.sign_to = file
+            .as_ref()
+            .map(|it| it.with_added_extension(number.to_string()));
+
+        let next = sign_and_submit(action, &signing, connection).await;
+        let next = next.with_context(|| format!("the {what} were not activated: repeat this"))?;
+        all.text += &format!("{}: {}", escape(&what), next.text);
+        if all.exit == Exit::Done {
+            all.exit = next.exit;
+        }
+    }
+    Ok(all)
 }

@@ -1,9 +1,16 @@
-//! Writes the exception that a command line describes.
+//! Writes the exception that a command line describes, and sorts exceptions by their tenants.
+
+use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use proofline_ledger::RuleSet;
 use proofline_proto::{risk::EXCEPTION_PREFIX, units::DAY_NS};
-use proofline_views::{clock::now_ns, describe, rules::simulation::SimulationReport};
+use proofline_views::{
+    clock::now_ns,
+    describe,
+    rules::{ActivatedRules, simulation::SimulationReport},
+};
 
 const HEADING: &str = "Exception";
 /// Leaves room in an id for its prefix and its digest.
@@ -70,6 +77,18 @@ impl ExceptionArguments {
             "@id({id:?})\n{terms}\n{effect}\npermit(principal, action, resource);\n"
         )))
     }
+}
+
+/// Returns the rules of a set that all tenants share, and the exceptions of each tenant in which they
+/// differ from those in force.
+pub(super) fn split(set: &RuleSet, active: &ActivatedRules) -> (String, BTreeMap<String, String>) {
+    let (shared, mut tenants) = set.split_exceptions();
+    for own in &active.exceptions {
+        if *tenants.entry(own.tenant_id.clone()).or_default() == own.exceptions {
+            tenants.remove(&own.tenant_id);
+        }
+    }
+    (shared, tenants)
 }
 
 /// Warns if the simulation applied no exception whose text this is.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use proofline_proto::{
     later, logs,
     v1::{self, command::Action, entry_core::Body},
+    wire,
 };
 use proofline_verifier::{
     ContentHash, EntryIndex, Frontier, LogEntry, RegistrationStatus, Registry, TreeHash as _,
@@ -74,8 +75,8 @@ pub(super) fn genesis_of(registrations: &[v1::IndexedEntry]) -> Option<v1::Genes
 
 /// Returns that genesis as the log has it, with any field that this release does not know.
 pub(super) fn exact_genesis(registrations: &[v1::IndexedEntry]) -> Option<Vec<u8>> {
-    let core = later::field(&registrations.first()?.entry, ENTRY_CORE)?;
-    later::field(core, CORE_GENESIS).map(<[u8]>::to_vec)
+    let core = wire::field(&registrations.first()?.entry, ENTRY_CORE)?;
+    wire::field(core, CORE_GENESIS).map(<[u8]>::to_vec)
 }
 
 impl SignatureChecker {

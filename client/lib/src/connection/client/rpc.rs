@@ -81,6 +81,7 @@ rpc_requests! {
         list_purposes(ListPurposesRequest) -> v1::ListPurposesResponse;
         list_servers(ListServersRequest) -> v1::ListServersResponse;
         list_token_keys(ListTokenKeysRequest) -> v1::ListTokenKeysResponse;
+        list_pseudonym_keys(ListPseudonymKeysRequest) -> v1::PseudonymKeyList;
         list_tools(ListToolsRequest) -> v1::ListToolsResponse;
         list_unresolved(ListUnresolvedRequest) -> v1::ListUnresolvedResponse;
     }
@@ -104,6 +105,7 @@ rpc_requests! {
         get_erasure(GetErasureRequest) -> v1::GetErasureResponse;
         get_payload(GetPayloadRequest) -> v1::GetPayloadResponse;
         get_retention(GetRetentionRequest) -> v1::RetentionReport;
+        preview_release(PreviewReleaseRequest) -> v1::PreviewReleaseResponse;
         put_payload(PutPayloadRequest) -> v1::PutPayloadResponse;
         search_payloads(SearchPayloadsRequest) -> Streaming<v1::SearchPayloadsResponse>;
     }

@@ -10,7 +10,7 @@ use super::Collector;
 use crate::{
     connection::{refusal::Reason, retry::CallError},
     ingest::{append_error::AppendError, content::ContentQueue, source::SourceEvent},
-    privacy::Privacy,
+    privacy::{Privacy, PrivacyError},
 };
 
 impl Collector {
@@ -24,13 +24,23 @@ impl Collector {
         }
     }
 
-    /// Signs events exactly as they are given. Passwords and e-mail addresses in them then stay in
-    /// the log for ever, and the digest of a proposal's arguments is their plain SHA-256, from
-    /// which short secrets can be guessed.
+    /// Signs events exactly as they are given. The leader rejects those with a password or an e-mail
+    /// address; if its check is off, they stay in the log for ever. The digest of a proposal's
+    /// arguments is their plain SHA-256, from which short secrets can be guessed.
     #[must_use]
     pub fn without_privacy_filter(self) -> Self {
         Self {
             privacy: None,
+            ..self
+        }
+    }
+
+    /// Signs events as they are given, which the caller has passed through this filter.
+    #[must_use]
+    pub fn filtered_by_caller(self, privacy: Privacy) -> Self {
+        Self {
+            privacy: None,
+            callers_privacy: Some(privacy),
             ..self
         }
     }
@@ -51,6 +61,40 @@ impl Collector {
 
     pub(crate) fn content(&self) -> Option<&ContentQueue> {
         self.content.as_ref()
+    }
+
+    /// Compares the filter's keys with the ledger's list, and returns the key to name in an opening.
+    pub(super) async fn check_keys(&self) -> Result<Vec<u8>, AppendError> {
+        let Some(privacy) = self.privacy.as_ref().or(self.callers_privacy.as_ref()) else {
+            return Ok(Vec::new());
+        };
+        match privacy.fetch_key_list(self.collector_id()).await {
+            Ok(()) => Ok(privacy.mark().unwrap_or_default().pseudonym_key),
+            Err(PrivacyError::Call(error)) => Err(error.into()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Marks the first event of a filtered batch, so that the leader need not check the batch. An
+    /// event at the size limit has no room for that.
+    pub(super) fn mark(&self, first: &mut Bytes) {
+        let Some(privacy) = self.privacy.as_ref().or(self.callers_privacy.as_ref()) else {
+            return;
+        };
+        privacy.refresh_key_list(self.collector_id());
+
+        // It was signed before, perhaps with another key or for a log that took marks.
+        if v1::FilterMark::is_on(first)
+            && let Ok(mut event) = v1::Event::decode(first.clone())
+        {
+            event.filtered = None;
+            *first = event.encode_to_vec().into();
+        }
+
+        let marked = privacy.mark().map(|mark| mark.added_to(first));
+        if let Some(marked) = marked.filter(|it| it.len() <= crate::EVENT_BYTES_MAX) {
+            *first = marked.into();
+        }
     }
 
     /// Filters the events that are not in the journal yet.
@@ -78,6 +122,9 @@ impl Collector {
         };
         let was_within_limit = encoded.len() <= crate::EVENT_BYTES_MAX;
 
+        privacy
+            .prepare_keys(self.collector_id(), &event.tenant_id)
+            .await?;
         let has_changed_text = privacy.filter(&mut event)?;
         // Boxed, so that this rare path does not enlarge the future of every append.
         let has_changed_names =

@@ -54,6 +54,10 @@ impl Collector {
             }
         }
 
+        if let Some(first) = draft.events.first_mut() {
+            self.mark(first);
+        }
+
         let is_closing = draft.events.is_empty();
         let (batch, next) = self.signer.sign(position, draft.events)?;
 
@@ -80,13 +84,19 @@ impl Collector {
 
     /// Reopens the lane, which fences every earlier epoch.
     pub(super) async fn open_lane(&mut self) -> Result<ChainPosition, AppendError> {
+        // Boxed, so that this rare path does not enlarge the future of every append.
+        let pseudonym_key = Box::pin(self.check_keys()).await?;
+
         let nonce = new_nonce()?;
         let nonce = self
             .migration
             .as_mut()
             .map_or(nonce, |migration| *migration.nonce.get_or_insert(nonce));
 
-        let opened = self.signer.open_with(&self.client, nonce).await;
+        let opened = self
+            .signer
+            .open_with(&self.client, nonce, &pseudonym_key)
+            .await;
         if let Some(migration) = &mut self.migration {
             migration.nonce = None;
         }

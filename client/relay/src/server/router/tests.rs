@@ -58,6 +58,7 @@ async fn status(method: &Method, path: &str) -> StatusCode {
         UpstreamServers::new(&[]).unwrap(),
     );
     let relay = Relay {
+        unserved: Default::default(),
         certificate: None,
         callers: CallerRegistry::default(),
         tenants: BTreeMap::new(),

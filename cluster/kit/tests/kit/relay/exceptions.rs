@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
-use proofline_kit::prelude::*;
-use proofline_proto::{risk::Risk, v1::event::Body};
+use proofline_cluster::RelaySettings;
+use proofline_kit::{AuditFile, Kit, prelude::*};
+use proofline_proto::{
+    risk::Risk,
+    v1::{self, event::Body},
+};
 use serde_json::{Value, json};
 
-use super::{PROJECT, RelayFixture, shell_hook, with};
+use super::{CODING_MAPS, PROJECT, RelayFixture, shell_hook, with};
 
 const ORIGIN: &str = "git.example/acme/shop";
 
@@ -186,4 +190,79 @@ async fn name_of_a_risk_shows_no_more_than_its_resource() {
         }
     }
     assert!(names >= 3, "{names}");
+}
+
+fn except(kit: &Kit, risk: &str, tenant: &str) {
+    let terms = ["--except", risk, "--tenant", tenant, "--days", "1"];
+    let reason = format!("wanted by {tenant}");
+    kit.sign_as_registrars(&[&["rules", "activate", "--reason", &reason], &terms[..]].concat());
+}
+
+/// Exports a pack of the tenant. Returns the warnings, and all of its bytes.
+fn unpacked_pack(kit: &Kit) -> (String, String) {
+    let pack = kit.path("pack.zip");
+    let export = ["audit", "--from", "0", "--tenant", "acme", "--force"];
+    let output = kit.proofline(&[&export[..], &["--out", &pack]].concat());
+    assert_eq!(output.exit_code, 0, "{output:?}");
+    crate::interop::assert_verifies(kit, "verify_audit.py", "pack.zip", "complete");
+
+    let members = AuditFile::read(pack.as_ref()).members.into_values();
+    let bytes: Vec<u8> = members.flatten().collect();
+    (output.stderr, String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tenant_sees_only_its_own_exceptions() {
+    let relayed = RelayFixture::for_coding();
+    let kit = &relayed.kit;
+    except(kit, "terraform destroy", "globex");
+    except(kit, "npm publish", "acme");
+    assert_eq!(run(&relayed, "own", "npm publish").await.0, "allow");
+    assert_eq!(run(&relayed, "theirs", "terraform destroy").await.0, "deny");
+
+    let (warnings, pack) = unpacked_pack(kit);
+    assert!(!warnings.contains("other tenants"), "{warnings}");
+    assert!(pack.contains("wanted by acme") && !pack.contains("globex"));
+
+    kit.plan().add_client("reader").unwrap();
+    kit.grant("reader", v1::Role::Auditor, "acme").await;
+    for line in ["rules show", "rules show --text"] {
+        let shown = kit.typed("reader", line);
+        proofline_kit::expect(&shown, 0, "npm publish");
+        assert!(!proofline_kit::told(&shown).contains("globex"));
+    }
+    assert!(kit.text(&["rules", "show"]).contains("terraform destroy"));
+
+    let is_excepted = |it: &v1::Decision| !it.exceptions_digest.is_empty();
+    let mut entries = kit.entries().into_iter();
+    let covered = entries.find(|it| it.decision.as_ref().is_some_and(is_excepted));
+    let (index, file) = (covered.unwrap().index.to_string(), kit.path("decision"));
+    kit.text(&["evidence", "decision", "export", &index, "--out", &file]);
+    kit.text(&["evidence", "decision", "check", &file]);
+    kit.text(&["replay"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn exceptions_of_version_6_move_to_their_tenants_and_the_export_names_the_old_entry() {
+    let kit = Kit::with_apply_version(6);
+    kit.activate(&["proofline", "coding-agents"]);
+    except(&kit, "terraform destroy", "globex");
+    except(&kit, "npm publish", "acme");
+    kit.sign_as_registrars(&["cluster", "upgrade"]);
+    except(&kit, "docker compose down -v", "globex");
+
+    let settings = RelaySettings {
+        lines: CODING_MAPS,
+        ..Default::default()
+    };
+    let relayed = RelayFixture::beside(kit, settings);
+    assert_eq!(run(&relayed, "own", "npm publish").await.0, "allow");
+    let shown = relayed.kit.text(&["rules", "show"]);
+    assert!(shown.contains("terraform destroy"), "{shown}");
+
+    let (warnings, _) = unpacked_pack(&relayed.kit);
+    assert!(
+        warnings.contains("exceptions of other tenants"),
+        "{warnings}"
+    );
 }

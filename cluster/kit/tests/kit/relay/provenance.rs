@@ -235,7 +235,7 @@ async fn annotations_set_taint_and_tier_without_a_map() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn search_and_erasure_name_the_entry_that_quotes_a_text() {
+async fn erasure_of_an_entry_takes_the_payload_that_quotes_it() {
     let relayed = office("content = \"all\"");
     read_inbox(&relayed, "s").await;
     let held = send(&relayed, "s", "eve@evil.example").await["index"].clone();
@@ -262,59 +262,10 @@ async fn search_and_erasure_name_the_entry_that_quotes_a_text() {
         "--entry",
         result.as_str().unwrap(),
     ];
-    let erased = relayed
+    relayed
         .kit
         .sign_as_registrars(&[&erase[..], &["--tenant", TENANT]].concat());
-
-    assert_eq!(erased["quoted_by"], json!([held]));
     relayed
-        .until("only the quote is left", |it| found(it) == [held.clone()])
+        .until("neither copy is left", |it| found(it).is_empty())
         .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn deferred_erasure_is_shown_until_it_is_done() {
-    let relayed = office("");
-    read_inbox(&relayed, "s").await;
-    relayed.delivered().await;
-    let kit = &relayed.kit;
-    let signed = |operators: [&str; 2], line: &str| {
-        let [first, second] = operators.map(|it| kit.signer(it));
-        let options = ["--tenant", TENANT, "--signer", &first, "--signer", &second];
-        kit.proofline(&[&Vec::from_iter(line.split(' '))[..], &options].concat())
-    };
-    let erase = || {
-        signed(
-            ["alice", "bob"],
-            "payload erase --session s --ground request",
-        )
-    };
-    let next_steps = || {
-        let status = kit.of_tenant(&["payload", "status", "--session", "s"]);
-        let waiting = status["waiting_erasures"]
-            .as_array()
-            .cloned()
-            .unwrap_or_default();
-        Vec::from_iter(waiting.iter().map(|it| it["next_step"].clone()))
-    };
-
-    kit.sign("rita", &["contain", "suspend", "s", "--reason", "test"]);
-    assert_ne!(erase().exit_code, 0);
-    assert_eq!(next_steps(), ["release hold 1, and then erase again"]);
-
-    let released = signed(
-        ["rita", "sam"],
-        "contain release 1 --with-hold --reason harmless",
-    );
-    assert!(released.stdout.contains("NOT ERASED"), "{released:?}");
-    assert_eq!(next_steps(), ["hold 1 is released, so erase again"]);
-    let (report, pack) = relayed.audit_pack();
-    assert_eq!(
-        pack.table("erasure-requests", "state"),
-        ["waits for a new command"]
-    );
-    assert!(report.contains("erase again"), "{report}");
-
-    assert_eq!(erase().exit_code, 0);
-    assert_eq!(next_steps(), [""; 0]);
 }

@@ -291,48 +291,6 @@ async fn only_a_session_with_a_known_past_runs_in_an_outage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn relay_with_other_tenant_keys_is_reported() {
-    let site = Site::start("");
-    let own_keys = site.kit.plan_relay(RelaySettings {
-        name: "third",
-        ..Default::default()
-    });
-    let keys = own_keys.config.with_file_name("keys");
-    fs::create_dir(&keys).unwrap();
-
-    let profile = site.kit.plan().profile("third");
-    let text = fs::read_to_string(&profile).unwrap();
-    let others = text.lines().filter(|line| !line.starts_with("tenant_keys"));
-    fs::write(
-        &profile,
-        format!(
-            "tenant_keys = {keys:?}\n{}\n",
-            others.collect::<Vec<_>>().join("\n")
-        ),
-    )
-    .unwrap();
-    let own_keys = Relay::start(own_keys);
-
-    let has_warning = async |relay: &Relay, session: &str| {
-        relay
-            .run(json!({ "session": session, "tool": "notes" }), &json!({}))
-            .await;
-        relay.delivered().await["warnings"]
-            .to_string()
-            .contains("other keys")
-    };
-    assert!(!has_warning(&site.relays[0], "a").await && !has_warning(&site.relays[1], "b").await);
-    assert!(has_warning(&own_keys, "c").await && has_warning(&site.relays[0], "d").await);
-
-    site.relays[0].ask("shared", "notes").await;
-    let (status, answer) = own_keys.call("GET", "/v1/ask/shared", &Value::Null).await;
-    assert!(
-        status == 404 && answer.to_string().contains("cannot share calls"),
-        "{answer}"
-    );
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn record_that_only_the_other_relay_has_seen_must_be_read_again() {
     const MAP: &str = r#"
         [tool.get_order]

@@ -12,8 +12,8 @@ use proofline_backup::payloads::{KeyFile, SegmentName};
 use proofline_client::PayloadUpload;
 use proofline_cluster::TENANT;
 use proofline_kit::{
-    Collector, Kit,
-    batches::{append_drafts, call, erase, upload},
+    Collector, Kit, REGISTRARS,
+    batches::{append_drafts, call, erase, for_tenant, upload},
     expect, files,
     payloads::holds,
     prelude::*,
@@ -454,4 +454,25 @@ async fn run_reads_old_entries_only_if_it_cannot_trust_its_summary() {
     fs::write(&summary, damaged).unwrap();
     assert!(erase_and_run(&backup, "fourth") > whole);
     assert_eq!(backup.decryptable("backup").len(), 120);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn order_that_waited_reaches_the_backup_and_spares_later_payloads() {
+    let mut backup = PayloadBackup::start().await;
+    backup.add("ann").await;
+    let suspend = ["contain", "suspend", "ann", "--reason", "a test"];
+    backup.kit.sign("rita", &suspend);
+    let erase = format!("payload erase --person ann --ground request {REGISTRARS}");
+    expect(&for_tenant(&backup.kit, "admin", &erase), 1, "hold 1");
+    backup.add("ann").await;
+    backup.update();
+    let indexes: Vec<_> = backup.uploads.iter().map(|upload| upload.index).collect();
+    assert_eq!(backup.decryptable("backup"), indexes);
+
+    let release = ["contain", "release", "1", "--reason", "harmless"];
+    let second = ["--signer", &backup.kit.signer("sam")];
+    backup.kit.sign("rita", &[&release[..], &second].concat());
+    backup.update();
+    assert_eq!(backup.decryptable("backup"), indexes[3..]);
+    expect(&backup.rehearse("backup"), 0, "");
 }

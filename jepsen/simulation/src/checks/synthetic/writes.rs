@@ -258,7 +258,7 @@ impl RunGenerator {
             collector_id: lane.id.collector.clone(),
             lane: 0,
             nonce: nonce.0.to_vec(),
-            signature: Vec::new(),
+            ..Default::default()
         };
         open.signature = lane
             .key

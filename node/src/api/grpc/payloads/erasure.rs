@@ -16,10 +16,11 @@ use tonic::{Request, Status};
 use super::read::is_tenant;
 use crate::{
     api::{
-        access::{Caller, Rpc},
+        access::{Caller, Rpc, TenantScope},
         grpc::{
             authenticate,
             status::{malformed, unknown},
+            submitter::{tenant_of_containment, tenant_of_hold},
         },
     },
     context::NodeContext,
@@ -97,6 +98,45 @@ impl NodeContext {
         })
     }
 
+    pub(super) async fn preview_release(
+        &self,
+        request: Request<v1::PreviewReleaseRequest>,
+    ) -> Result<v1::PreviewReleaseResponse, Status> {
+        let (caller, request) = authenticate(request)?;
+
+        // A follower may not have the order that was signed a moment ago.
+        self.read_barrier().await?;
+        let owner = move |state: &StateDb| match request.containment_id {
+            0 => tenant_of_hold(state, request.hold_id),
+            id => tenant_of_containment(state, id),
+        };
+        let owner = self.read_applied(owner).await?;
+        let scope = TenantScope::OwnerTenant(owner.as_deref());
+        self.check_role(&caller, Rpc::PreviewRelease, scope)?;
+
+        let read = move |state: &StateDb| {
+            let state = state.frozen();
+            let preview = payloads::preview_release(&state, request)?;
+            let retentions = match owner.as_deref().filter(|_| preview.hold_id != 0) {
+                None => Vec::new(),
+                Some("*") => payloads::retentions(&state, "", usize::MAX)?,
+                Some(tenant) => Vec::from_iter(payloads::retention(&state, tenant)?),
+            };
+            Ok((preview, retentions))
+        };
+        let (preview, retentions) = self.read_applied(read).await?;
+
+        let expiring = retentions.into_iter().map(|it| v1::ExpiringPayloads {
+            kept_by_holds: self.payloads.held(&it.tenant),
+            days: it.days,
+            tenant_id: it.tenant,
+        });
+        Ok(v1::PreviewReleaseResponse {
+            expiring: expiring.collect(),
+            ..preview
+        })
+    }
+
     /// Returns this node's progress. An erasure with several scopes is carried out when all of them
     /// are.
     pub(in crate::api::grpc) async fn own_erasure(
@@ -116,7 +156,7 @@ impl NodeContext {
 
             for erasure in target.erasures(&store.view())? {
                 let part = vault.erasure_status(&erasure.scope)?;
-                if part.by < erasure.index.0 {
+                if part.by < erasure.order.0 {
                     return Ok(NodeErasure {
                         keys: status.keys,
                         ..NodeErasure::default()

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1;
 use thiserror::Error;
-use v1::command::Action;
 use v1::entry_core::Body;
 
 use super::archive::ArchiveError;
@@ -180,15 +179,7 @@ impl<'a> EntryVerifier<'a> {
         // Being in the log does not show that a command was authorized.
         match &entry.body {
             Body::Command(command) => drop(registry.authorised(entry, command)?),
-            Body::ErasureDeferred(deferred) => {
-                let command = deferred.command.clone().unwrap_or_default();
-                if !matches!(
-                    registry.authorised(entry, &command)?,
-                    Action::EraseSubject(_) | Action::ErasePayloads(_)
-                ) {
-                    return Err(CommandError::NoAction { index: entry.index }.into());
-                }
-            }
+            Body::ErasureDeferred(deferred) => registry.check_deferred(entry, deferred)?,
             Body::OutletDelivery(_) | Body::AccessRecorded(_) => self.signed_by_nodes += 1,
             Body::Event(_)
             | Body::Genesis(_)
@@ -197,6 +188,7 @@ impl<'a> EntryVerifier<'a> {
             | Body::LaneOpened(_)
             | Body::LaneClosed(_)
             | Body::Containment(_)
+            | Body::ErasureCarriedOut(_)
             | Body::StateCommitment(_)
             | Body::LogEnded(_)
             | Body::InheritedCollector(_)

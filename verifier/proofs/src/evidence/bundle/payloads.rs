@@ -12,6 +12,7 @@ use v1::entry_core::Body;
 use super::archive::ArchiveError;
 use super::members::{BundleMembers, PayloadId, content_name};
 use crate::check::{Outcome, Refusal};
+use crate::completeness::action_of;
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;
 use crate::evidence::{FormatError, decode_file};
@@ -98,7 +99,8 @@ enum Erasure {
 /// Verifies the payloads that a file discloses.
 pub(super) struct PayloadVerifier {
     listed: BTreeMap<PayloadId, State>,
-    erasures: BTreeMap<EntryIndex, Erasure>,
+    /// By the entry that carried it out: the entry with its signed command, and what that names.
+    erasures: BTreeMap<EntryIndex, (EntryIndex, Erasure)>,
     named: Vec<(EntryIndex, String, PayloadStatus)>,
     /// Payloads whose content is in the file.
     pub(super) given: u64,
@@ -134,12 +136,9 @@ impl PayloadVerifier {
             return Err(PayloadError::StrayContent(content_name(stray)));
         }
 
-        let erasures = commands
-            .filter_map(|entry| Some((entry.index, erasure(entry)?)))
-            .collect();
         Ok(Self {
             listed,
-            erasures,
+            erasures: erasures(commands),
             named: Vec::new(),
             given: 0,
             erased: 0,
@@ -205,11 +204,9 @@ impl PayloadVerifier {
         event: &v1::Event,
         commitment: &v1::Commitment,
     ) -> Result<(), PayloadError> {
-        match self
-            .erasures
-            .get(&by)
-            .ok_or(PayloadError::NoErasure { index, by })?
-        {
+        let found = self.erasures.get(&by);
+        let (order, erasure) = found.ok_or(PayloadError::NoErasure { index, by })?;
+        match erasure {
             Erasure::Subject(erased) => {
                 let subject =
                     DataSubject::of(event, commitment).ok_or(PayloadError::NoSubject { index })?;
@@ -230,7 +227,11 @@ impl PayloadVerifier {
                     .session
                     .as_ref()
                     .is_some_and(|session| erased.session_ids.contains(&session.session_id));
-                let is_same_content = is_in_session && erased.digests.contains(&commitment.digest);
+                let is_quote = erased.quotes.iter().any(|quote| {
+                    quote.session_id == event.session_id() && quote.digest == commitment.digest
+                });
+                let is_same_content =
+                    is_quote || (is_in_session && erased.digests.contains(&commitment.digest));
                 let is_named = if erased.entry_index == 0 {
                     is_in_session
                 } else {
@@ -247,8 +248,8 @@ impl PayloadVerifier {
             }
         }
 
-        // Apart from that case, an erasure applies only to what was committed before it.
-        if by > index {
+        // Apart from that case, an erasure applies only to what was committed before its order.
+        if *order > index {
             Ok(())
         } else {
             Err(PayloadError::ErasedBefore { index, by })
@@ -291,13 +292,31 @@ pub enum PayloadStatus {
     ErasedBy(EntryIndex),
 }
 
-fn erasure(entry: &LogEntry) -> Option<Erasure> {
-    let Body::Command(signed) = &entry.body else {
-        return None;
+/// Finds the erasures that were carried out. A deferred one needs both its standing order and the
+/// entry that carried it out.
+fn erasures<'a>(
+    commands: impl Iterator<Item = &'a LogEntry>,
+) -> BTreeMap<EntryIndex, (EntryIndex, Erasure)> {
+    let entries: BTreeMap<_, _> = commands.map(|entry| (entry.index, entry)).collect();
+    let carried_out = |entry: &LogEntry| {
+        let (order, action) = match &entry.body {
+            Body::Command(_) => (entry.index, action_of(entry)?),
+            Body::ErasureCarriedOut(done) if done.order_index < entry.index.0 => {
+                let order = entries.get(&EntryIndex(done.order_index))?;
+                (
+                    order.index,
+                    action_of(order).filter(Action::is_standing_erasure)?,
+                )
+            }
+            _ => return None,
+        };
+
+        let erasure = match action {
+            Action::EraseSubject(it) => Erasure::Subject(DataSubject::erased_by(&it)),
+            Action::ErasePayloads(it) => Erasure::Payloads(it),
+            _ => return None,
+        };
+        Some((entry.index, (order, erasure)))
     };
-    match signed.decode_action().ok()? {
-        Action::EraseSubject(order) => Some(Erasure::Subject(DataSubject::erased_by(&order))),
-        Action::ErasePayloads(order) => Some(Erasure::Payloads(order)),
-        _ => None,
-    }
+    entries.values().copied().filter_map(carried_out).collect()
 }

@@ -2,15 +2,19 @@
 //!
 //! Each finding is only a warning, so that a script that upgrades keeps working.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, anyhow};
 use proofline_ledger::{BundleFile, Mode, RuleProblem, RuleSet};
 use proofline_proto::{feature::Feature, v1};
 use proofline_tools::ToolMap;
 use proofline_views::{
-    self as views, Connection,
+    self as views, Connection, Listing,
     clock::{HOUR_NS, now_ns},
     cluster::redundancy,
     error::could_not_check,
+    names,
+    retention::WaitingErasures,
     rules::format_problems,
 };
 
@@ -37,11 +41,16 @@ const CHANGED_FACTS: [(Feature, &[&str], &str); 2] = [
 pub(super) async fn warnings(to: u32, connection: &Connection) -> Vec<String> {
     // Signing into a file also works offline.
     let connection = connection.with_short_timeout();
-    let (cluster, rules) = tokio::join!(check_cluster(&connection), check_rules(to, &connection));
+    let (cluster, rules, tenants) = tokio::join!(
+        check_cluster(&connection),
+        check_rules(to, &connection),
+        check_tenants(to, &connection)
+    );
 
     [
         ("the cluster's health and its last backup", cluster),
         ("the rules and tool maps", rules),
+        ("the erasures, holds and keys of the tenants", tenants),
     ]
     .into_iter()
     .flat_map(|(topic, found)| found.unwrap_or_else(|error| vec![could_not_check(topic, &error)]))
@@ -63,6 +72,41 @@ async fn check_cluster(connection: &Connection) -> Result<Vec<String>> {
     if !connection.is_development() {
         warnings.extend(check_backup(report.status.redundancy.as_ref()));
     }
+    Ok(warnings)
+}
+
+/// Lists what was signed under the earlier meanings, which the new defaults leave alone.
+async fn check_tenants(to: u32, connection: &Connection) -> Result<Vec<String>> {
+    let feature = Feature::StandingErasures;
+    if !feature.is_in(to) || feature.is_in(views::rules::apply_version(connection).await?) {
+        return Ok(Vec::new());
+    }
+
+    let collectors = views::collector::list(None, connection).await?.value;
+    let mut holds = BTreeMap::new();
+    let mut warnings = Vec::new();
+    for tenant in collectors.tenants() {
+        let list = views::retention::holds(&tenant, Listing::Active, connection).await?;
+        let own = list.holds.iter().filter(|it| it.containment_id != 0);
+        holds.extend(own.map(|it| (it.hold_id, it.containment_id)));
+
+        let mut lines = WaitingErasures::read(&tenant, connection).await.lines();
+        if names::had_several_sets(&tenant, connection).await {
+            lines.push(
+                "its relays have had different keys. Merge them with `proofline access keys tenant \
+                 --add FILE`, and repeat the erasures and containments of persons"
+                    .to_owned(),
+            );
+        }
+        warnings.extend(lines.iter().map(|line| format!("tenant {tenant}: {line}")));
+    }
+
+    warnings.extend(holds.iter().map(|(hold, containment)| {
+        format!(
+            "hold {hold} outlasts the release of containment {containment}, and defers erasures \
+             and expiry. To end it: proofline payload hold release {hold}"
+        )
+    }));
     Ok(warnings)
 }
 

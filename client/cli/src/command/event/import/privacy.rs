@@ -38,6 +38,7 @@ pub(super) fn own_key(
 pub(super) fn pseudonyms(
     arguments: &ImportArguments,
     tenant: &str,
+    privacy: &Privacy,
     connection: &Connection,
 ) -> Result<Pseudonyms> {
     if arguments.subjects == SubjectMode::AsGiven {
@@ -50,10 +51,10 @@ pub(super) fn pseudonyms(
     ) {
         (Some(own), _) => own,
         (None, Some(file)) => TenantKeys::create_file(file)?,
-        (None, None) => tenant_keys(arguments, connection)
-            .ensure_pseudonym_keys(tenant)?
-            .into_iter()
-            .next()
+        (None, None) => privacy
+            .pseudonym_keys(tenant)?
+            .first()
+            .cloned()
             .context("no pseudonym key")?,
     };
     Ok(Pseudonyms::Keyed(Box::new(*key.as_bytes())))

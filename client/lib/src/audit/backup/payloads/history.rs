@@ -31,6 +31,8 @@ pub(super) struct PayloadHistory {
     erased: HashMap<(String, ErasureScope), Range<u64>>,
     /// The first entry whose payloads the erasure of an owner covers.
     owners_from: Option<u64>,
+    /// The standing erasures that a hold has deferred, by their entries.
+    deferred: BTreeMap<u64, Action>,
     retention_days: BTreeMap<String, u32>,
     holds: Holds,
     misdated: Vec<v1::MisdatedStretch>,
@@ -127,8 +129,7 @@ impl PayloadHistory {
         Ok(())
     }
 
-    /// Returns whether an erasure that was carried out covers the payload. One that a hold deferred
-    /// is another kind of entry.
+    /// Returns whether an erasure that was carried out covers the payload.
     pub(super) fn is_erased(&self, payload: &CommittedPayload) -> bool {
         let mut scopes = vec![ErasureScope::Entry(payload.index)];
         if let Some(DataSubject {
@@ -193,6 +194,20 @@ impl PayloadHistory {
             Body::Containment(change) if change.change() == ContainmentChange::Began => {
                 self.holds.place_for(change)
             }
+            Body::Containment(change) if change.released_hold_id != 0 => {
+                self.holds.release(change.released_hold_id)
+            }
+            Body::ErasureDeferred(deferred) => {
+                let order = deferred.command.as_ref().map(action_of).transpose()?;
+                let standing = order.filter(Action::is_standing_erasure);
+                self.deferred.extend(standing.map(|order| (index, order)));
+            }
+            // It erases what its order would have erased in its own entry.
+            Body::ErasureCarriedOut(done) => {
+                if let Some(order) = self.deferred.remove(&done.order_index) {
+                    self.apply_command(order, done.order_index);
+                }
+            }
             Body::Genesis(genesis) => {
                 self.note_version(genesis.apply_version, index);
                 let Some(predecessor) = &genesis.predecessor else {
@@ -247,19 +262,23 @@ impl PayloadHistory {
                 issuer: issuer.clone(),
                 subject: subject.clone(),
             };
-            self.erased.insert((tenant_id.clone(), owner), first..index);
+            self.erase(&tenant_id, owner, first..index);
         }
-        self.erased.insert(
-            (tenant_id, ErasureScope::Subject { issuer, subject }),
+        self.erase(
+            &tenant_id,
+            ErasureScope::Subject { issuer, subject },
             0..index,
         );
     }
 
+    /// A later order may have been carried out first, and covers more.
+    fn erase(&mut self, tenant: &str, scope: ErasureScope, entries: Range<u64>) {
+        let known = self.erased.entry((tenant.to_owned(), scope)).or_default();
+        *known = entries.start..entries.end.max(known.end);
+    }
+
     fn erase_payloads(&mut self, order: v1::ErasePayloads, index: u64) {
-        let mut erase = |scope, entries| {
-            self.erased
-                .insert((order.tenant_id.clone(), scope), entries)
-        };
+        let mut erase = |scope, entries| self.erase(&order.tenant_id, scope, entries);
         if order.entry_index == 0 {
             for session in order.session_ids {
                 erase(ErasureScope::Session(session), 0..index);
@@ -269,6 +288,10 @@ impl PayloadHistory {
 
         // Content stays erased when its call is repeated afterwards.
         erase(ErasureScope::Entry(order.entry_index), 0..index);
+        for v1::QuotingPayload { session_id, digest } in order.quotes {
+            let session = session_id;
+            erase(ErasureScope::Content { session, digest }, 0..u64::MAX);
+        }
         for session in &order.session_ids {
             for digest in &order.digests {
                 erase(

@@ -20,7 +20,7 @@ use super::holds::SavedSessions;
 
 const FILE: &str = "history-summary";
 /// Change it when another kind of entry bears on erasure: an older summary lacks those.
-const CONTEXT: &str = "proofline backup history summary 1";
+const CONTEXT: &str = "proofline backup history summary 2";
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Summary {
