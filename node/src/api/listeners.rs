@@ -12,6 +12,7 @@ use proofline_proto::DESCRIPTORS;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, service::Routes, transport::Server};
+use tower::util::MapResponseLayer;
 
 use self::{
     deadline::enforce_deadline, open_http::HttpLimits, partial_messages::PartialMessageLimiter,
@@ -215,10 +216,17 @@ pub fn serve_peers(
     let limiter = ConnectionLimiter::new(open_files::connections(PEER_CONNECTIONS, PEERS_PART));
     let connections = incoming(socket, security, limiter)?;
 
+    let directories = api.directories.clone();
+    let announce = move |mut response: http::Response<tonic::body::Body>| {
+        directories.announce(response.headers_mut());
+        response
+    };
+
     let server = Server::builder()
         .initial_stream_window_size(WINDOW_BYTES * 2)
         .initial_connection_window_size(WINDOW_BYTES * 4)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
+        .layer(MapResponseLayer::new(announce))
         .add_service(api.between_nodes());
 
     Ok(async move {

@@ -78,6 +78,7 @@ pub async fn probe_peers(
 ) {
     let mut ticks = tokio::time::interval(PERIOD);
     let mut failed_before = BTreeSet::new();
+    let mut strangers_before = BTreeSet::new();
     let mut problem_log = PeerProblemLog::default();
     let mut connections = ConnectionProbes::default();
     let mut detector = DivergenceDetector::default();
@@ -102,13 +103,18 @@ pub async fn probe_peers(
         detector.retain(|node| members.contains_key(&node));
         let diverged = Arc::new(compare_states(&mut detector, &responses, &history));
 
-        let ids = members
-            .into_keys()
-            .map(|node| (node, responses.get(&node).and_then(directory)));
+        // An id can arrive before the membership that has its node, so it lasts for one more round.
         // The membership is empty until Raft reports it: do not forget any ids for that.
-        if ids.len() > 0
-            && let Err(error) = directories.learn(ids)
-        {
+        let mut strangers = directories.known();
+        strangers.retain(|node| !members.is_empty() && !members.contains_key(node));
+        let forgotten = directories.forget(&strangers & &strangers_before).await;
+        strangers_before = strangers;
+
+        // A leader of release 0.6.0 passes no ids on.
+        let ids = responses
+            .iter()
+            .filter_map(|(node, response)| Some((*node, directory(response)?)));
+        if let Err(error) = forgotten.and(directories.learn(ids).await) {
             tracing::warn!(%error, "cannot record the data directories of the members; will retry");
         }
 
@@ -170,7 +176,7 @@ fn directory(answer: &ProbeResponse) -> Option<String> {
         .status
         .as_ref()
         .is_some_and(|status| status.applied_log_index > 0);
-    Some(answer.response.directory.clone()).filter(|id| has_log && !id.is_empty())
+    Some(answer.response.directory.clone()).filter(|_| has_log)
 }
 
 async fn round(peers: &Peers) -> Vec<(u64, Result<ProbeResponse, String>)> {

@@ -61,7 +61,7 @@ pub fn initialise(config: &Config, founding: InitMode) -> Result<String, NodeErr
         durable::replace(&marker, b"founds the cluster at its first start\n")
             .map_err(file_error)?;
     }
-    DirectoryIds::open(dir.root()).map_err(file_error)?;
+    DirectoryIds::open(dir.root(), config.node_id).map_err(file_error)?;
 
     Ok(init_report(config, founding, is_new))
 }

@@ -53,7 +53,8 @@ impl Storage {
     ) -> Result<Self, NodeError> {
         let dir = DataDir::open(&config.data_dir, identity(config))?;
         divergence_record::check(dir.root())?;
-        let directories = DirectoryIds::open(dir.root()).map_err(DataDirError::file(dir.root()))?;
+        let directories = DirectoryIds::open(dir.root(), config.node_id)
+            .map_err(DataDirError::file(dir.root()))?;
         let signed = SignedTreeFile::open(&dir.root().join(SIGNED_TREE))?;
         let others: Vec<_> = config.other_members().map(|it| it.node_id).collect();
         let history = HistoryFile::open(dir.root(), &others)?;

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     net::Ipv4Addr,
     num::NonZeroU64,
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering},
@@ -79,6 +80,7 @@ impl Drop for Node {
 struct TestPeerService {
     raft: Raft,
     origin: Arc<str>,
+    directory: String,
     snapshots: SnapshotHandling,
     appends: Arc<AppendCounters>,
 }
@@ -227,7 +229,11 @@ impl Peer for TestPeerService {
         &self,
         _: Request<message::GetStatusRequest>,
     ) -> Result<Response<message::GetStatusResponse>, Status> {
-        Err(Status::unimplemented("not in this test"))
+        // As in release 0.6.0, no other response names the directory.
+        Ok(Response::new(message::GetStatusResponse {
+            directory: self.directory.clone(),
+            ..Default::default()
+        }))
     }
 
     async fn accept_clock(
@@ -378,13 +384,20 @@ impl Node {
             config.max_in_snapshot_log_to_keep = 0;
         }
         config.purge_batch_size = 1;
-        let raft = Raft::new(id, Arc::new(config), network(), journal, machine)
-            .await
-            .unwrap();
+        let raft = Raft::new(
+            id,
+            Arc::new(config),
+            network(dir.root(), id),
+            journal,
+            machine,
+        )
+        .await
+        .unwrap();
         let appends = Arc::<AppendCounters>::default();
         let service = PeerServer::new(TestPeerService {
             raft: raft.clone(),
             origin: Arc::from(ORIGIN),
+            directory: format!("of node {id}"),
             snapshots,
             appends: Arc::clone(&appends),
         })
@@ -517,11 +530,11 @@ async fn three_nodes_agree_on_writes() {
     }
 }
 
-fn network() -> PeerNetwork {
+fn network(root: &Path, node_id: u64) -> PeerNetwork {
     PeerNetwork::new(
         Transport::Plaintext,
         RaftTimeouts::DEFAULT,
-        DirectoryIds::default(),
+        DirectoryIds::open(root, node_id).unwrap(),
     )
 }
 
@@ -549,7 +562,10 @@ async fn appends_share_one_stream_if_supported() {
         node.appends
             .knows_no_streams
             .store(knows_no_streams, Ordering::SeqCst);
-        let mut connection = network().new_client(node.id, &node.member).await;
+        let root = tempfile::tempdir().unwrap();
+        let mut connection = network(root.path(), 1)
+            .new_client(node.id, &node.member)
+            .await;
 
         if knows_no_streams {
             assert_eq!(append(&mut connection, 0..5).await.next().await, Some(None));
@@ -566,7 +582,10 @@ async fn appends_share_one_stream_if_supported() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn abandoned_append_response_is_not_reused() {
     let node = Node::start(2).await;
-    let mut connection = network().new_client(node.id, &node.member).await;
+    let root = tempfile::tempdir().unwrap();
+    let mut connection = network(root.path(), 1)
+        .new_client(node.id, &node.member)
+        .await;
 
     // The appends that are left in flight succeed, and the next one must not.
     append(&mut connection, 0..4).await.next().await;
@@ -580,7 +599,10 @@ async fn abandoned_append_response_is_not_reused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pre_vote_ignores_the_term_and_changes_nothing() {
     let node = Node::start(2).await;
-    let mut connection = network().new_client(node.id, &node.member).await;
+    let root = tempfile::tempdir().unwrap();
+    let mut connection = network(root.path(), 1)
+        .new_client(node.id, &node.member)
+        .await;
     let option = || RPCOption::new(TIMEOUT.unwrap());
     let request = |term, candidate| VoteRequest::new(Vote::new(term, candidate), None);
 

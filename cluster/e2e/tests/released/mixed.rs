@@ -352,3 +352,41 @@ async fn old_witness_cosigns_for_new_nodes() {
     );
     mixed.cluster.stop_all().await.unwrap();
 }
+
+/// Its responses do not name its directory, so today's leader asks for that before it counts them.
+#[tokio::test(flavor = "multi_thread")]
+async fn released_node_that_lost_its_disk_at_once_cannot_return() {
+    let release = NEWEST.unpack(&[]);
+    let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
+    plan.begin_under(NEWEST.apply_version()).unwrap();
+    let mut cluster = Cluster::of(plan.clone(), Binaries::beside_current().unwrap());
+    for node in &plan.nodes {
+        cluster.initialise(node, &["--bootstrap"]).unwrap();
+    }
+    (0..OLD).for_each(|place| cluster.start(place).unwrap());
+    cluster.ready(0).await.unwrap();
+
+    let (program, node) = (released("proofline-node"), &plan.nodes[OLD]);
+    let program = program.to_str().unwrap();
+    cluster.start_program(OLD, program, &[]).unwrap();
+    cluster.ready(OLD).await.unwrap();
+    let mixed = Mixed {
+        cluster,
+        release: Arc::new(release),
+    };
+    proofline_kit::eventually("the leader counts it", async || {
+        mixed.run(&today("proofline"), "status").json()[0]["status"]["failure_tolerance"] == 1
+    })
+    .await;
+    let mut cluster = mixed.cluster;
+
+    cluster.kill(OLD).unwrap();
+    std::fs::remove_dir_all(plan.root.join(&node.name)).unwrap();
+    cluster.initialise(node, &["--bootstrap"]).unwrap();
+    cluster.start_program(OLD, program, &[]).unwrap();
+
+    let mut process = cluster.take(OLD).unwrap();
+    process.ended(proofline_kit::TIMEOUT).await.unwrap();
+    let log = std::fs::read_to_string(cluster.log(node)).unwrap();
+    assert!(log.contains("had another data directory"), "{log}");
+}

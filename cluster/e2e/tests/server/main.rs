@@ -28,6 +28,7 @@ mod joining;
 mod json_output;
 mod lineage;
 mod long_log;
+mod lost_disks;
 mod membership;
 mod moving;
 mod operating;

@@ -42,7 +42,11 @@ use crate::{
         replica::{Member, stopped},
         transport::{self, PeerError},
     },
-    storage::{directories::DirectoryMatch, signed_tree::SignedTree, state::StateDb},
+    storage::{
+        directories::{Announcement, DirectoryMatch},
+        signed_tree::SignedTree,
+        state::StateDb,
+    },
 };
 
 /// How long a node without a log tolerates calls meant for another data directory before it exits.
@@ -120,6 +124,38 @@ impl PeerService {
                  knew it"
             ),
         ))
+    }
+
+    /// Rejects a caller that is known with another data directory. Returns what it announces.
+    fn check_caller_directory<T>(
+        &self,
+        request: &Request<T>,
+    ) -> Result<Option<Announcement>, Status> {
+        match Announcement::from_metadata(request.metadata()) {
+            Some(caller) if self.0.directories.contradicts(caller.node_id, &caller.own) => {
+                let node = caller.node_id;
+                let message = format!("node {node} of this cluster had another data directory");
+                Err(refused(Reason::OtherDirectory, message))
+            }
+            announcement => Ok(announcement),
+        }
+    }
+
+    /// Checks a leader's call, and records the directories that it knows.
+    fn admit_leader<T>(
+        &self,
+        request: &Request<T>,
+    ) -> Result<impl Future<Output = Result<(), Status>> + use<'_, T>, Status> {
+        self.check_caller(request, PeerCallKind::Raft)?;
+        self.check_target_directory(request)?;
+        let announcement = self.check_caller_directory(request)?;
+
+        Ok(async move {
+            let ids = announcement.into_iter().flat_map(Announcement::into_ids);
+            self.0.directories.learn(ids).await.map_err(|error| {
+                Status::unavailable(format!("cannot record the members' directories: {error}"))
+            })
+        })
     }
 
     async fn append(&self, request: AppendEntriesRequest) -> Result<AppendEntriesResponse, Status> {
@@ -202,8 +238,7 @@ impl PeerService {
         &self,
         request: Request<AppendEntriesRequest>,
     ) -> Result<AppendEntriesResponse, Status> {
-        self.check_caller(&request, PeerCallKind::Raft)?;
-        self.check_target_directory(&request)?;
+        self.admit_leader(&request)?.await?;
         self.append(request.into_inner()).await
     }
 
@@ -211,8 +246,7 @@ impl PeerService {
         &self,
         request: Request<Streaming<AppendEntriesRequest>>,
     ) -> Result<ResponseStream<AppendEntriesResponse>, Status> {
-        self.check_caller(&request, PeerCallKind::Raft)?;
-        self.check_target_directory(&request)?;
+        self.admit_leader(&request)?.await?;
 
         let call = Arc::new((
             self.clone(),
@@ -238,6 +272,7 @@ impl PeerService {
     async fn request_vote(&self, request: Request<VoteRequest>) -> Result<VoteResponse, Status> {
         self.check_caller(&request, PeerCallKind::Raft)?;
         self.check_target_directory(&request)?;
+        self.check_caller_directory(&request)?;
 
         let last_log_index = self.0.raft.metrics().borrow_watched().last_log_index;
         if last_log_index.is_none() {
@@ -271,8 +306,7 @@ impl PeerService {
         &self,
         request: Request<Streaming<SnapshotChunk>>,
     ) -> Result<InstallSnapshotResponse, Status> {
-        self.check_caller(&request, PeerCallKind::Raft)?;
-        self.check_target_directory(&request)?;
+        self.admit_leader(&request)?.await?;
         let response = transport::install_snapshot(&self.0.raft, request.into_inner()).await;
         response.map_err(|error| peer_status(&error))
     }

@@ -24,7 +24,7 @@ use openraft::{
 use proofline_proto::peer::{self, peer_client::PeerClient};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{Code, Response, Status, Streaming, transport::Channel};
+use tonic::{Code, Response, Status, Streaming, metadata::MetadataMap, transport::Channel};
 
 use super::{
     append_stream::pipeline,
@@ -37,7 +37,10 @@ use crate::{
     net::tls::{AddressError, Transport},
     raft::replica::{RaftTimeouts, Snapshot},
     raft_types::{TypeConfig, Vote},
-    storage::{directories::DirectoryIds, state::SnapshotFiles},
+    storage::{
+        directories::{Announcement, DirectoryIds},
+        state::SnapshotFiles,
+    },
 };
 
 /// Largest message between nodes. An append carries 4 MiB, or one group, which is bounded where
@@ -141,7 +144,13 @@ impl PeerConnection {
         let request = convert::append_request(rpc).map_err(|error| unusable(&error))?;
         let request = self.directories.request(self.target, request);
 
-        let response = within(timeout, self.client()?.append_entries(request)).await;
+        let mut client = self.client()?;
+        let call = async {
+            let response = client.append_entries(request).await?;
+            self.record_directory(response.metadata()).await?;
+            Ok(response)
+        };
+        let response = within(timeout, call).await;
         let response = response.map_err(|status| unreachable(&status))?;
         Ok(convert::parse_append_response(response, range).map_err(|error| unusable(&error))?)
     }
@@ -161,7 +170,62 @@ impl PeerConnection {
         let opened = client.append_stream(request).await;
         let is_unknown = matches!(&opened, Err(status) if status.code() == Code::Unimplemented);
         self.lacks_streams.store(is_unknown, Ordering::Relaxed);
-        opened.map(Response::into_inner)
+
+        let opened = opened?;
+        self.record_directory(opened.metadata()).await?;
+        Ok(opened.into_inner())
+    }
+
+    /// Records the directory that a response came from. Until then, the response must not count.
+    async fn record_directory(&self, response: &MetadataMap) -> Result<(), Status> {
+        let (node, id) = match Announcement::from_metadata(response) {
+            Some(announced) => (announced.node_id, announced.own),
+            None if self.directories.known().contains(&self.target) => return Ok(()),
+            // Release 0.6.0 names its directory only in its status.
+            None => {
+                let client = self.client();
+                let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
+                let status = client.get_status(peer::GetStatusRequest::default()).await?;
+                (self.target, status.into_inner().directory)
+            }
+        };
+
+        let target = self.target;
+        if node == target {
+            let ids = [(node, id.clone())].into_iter();
+            self.directories.learn(ids).await?;
+        }
+        if node != target || id.is_empty() || self.directories.contradicts(node, &id) {
+            let message = format!("the response is not from the data directory of node {target}");
+            return Err(Status::failed_precondition(message));
+        }
+        Ok(())
+    }
+
+    /// Records the directories that a voter knows, so that a new leader has them before it calls those
+    /// members. `candidate_last` is the end of this node's log.
+    async fn record_voter(
+        &self,
+        response: &Response<peer::VoteResponse>,
+        candidate_last: Option<&peer::LogId>,
+    ) -> Result<(), Status> {
+        // A founder that no leader has reached looks like one that has lost its disk. Its vote could
+        // elect a node that lacks what it once acknowledged, so it counts only in the first election.
+        let has_followed = |last: Option<&peer::LogId>| last.is_some_and(|it| it.index > 0);
+        if has_followed(candidate_last)
+            && !has_followed(response.get_ref().last.as_ref())
+            && !self.directories.known().contains(&self.target)
+        {
+            let message = "a member's vote does not count, because no leader has reached it yet: \
+                           start the other members";
+            tracing::warn!(node = self.target, "{message}");
+            return Err(Status::failed_precondition(message));
+        }
+
+        self.record_directory(response.metadata()).await?;
+        let announced = Announcement::from_metadata(response.metadata());
+        let ids = announced.into_iter().flat_map(|it| it.others);
+        Ok(self.directories.learn(ids).await?)
     }
 
     fn has_streams(&self) -> bool {
@@ -173,9 +237,16 @@ impl PeerConnection {
         request: peer::VoteRequest,
         option: &RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
+        let last = request.last;
         let request = self.directories.request(self.target, request);
 
-        let response = within(option.hard_ttl(), self.client()?.request_vote(request)).await;
+        let mut client = self.client()?;
+        let call = async {
+            let response = client.request_vote(request).await?;
+            self.record_voter(&response, last.as_ref()).await?;
+            Ok(response)
+        };
+        let response = within(option.hard_ttl(), call).await;
         let response = response.map_err(|status| unreachable(&status))?;
         Ok(convert::parse_vote_response(response).map_err(|error| unusable(&error))?)
     }
@@ -280,6 +351,11 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        // A snapshot is acknowledged too. The next heartbeat records the directory.
+        if !self.directories.known().contains(&self.target) {
+            return Err(Unreachable::from_string("its data directory is not known yet").into());
+        }
+
         let client = self
             .client()
             .inspect_err(|error| self.reach.snapshot_failed(error))?;
