@@ -29,8 +29,10 @@ pub(crate) struct Found {
     /// By log.
     pub(crate) damage: BTreeMap<u32, String>,
     pub(crate) failure: Option<String>,
-    /// When the copy or the check that is running last made progress.
+    /// When the move that is running last made progress.
     pub(crate) working_since: Option<Instant>,
+    /// The same for a regular check, or one after a failed read.
+    pub(crate) checking_since: Option<Instant>,
 }
 
 impl SharingStatus {
@@ -60,9 +62,8 @@ impl NodeContext {
     pub(crate) fn sharing_problem(&self) -> Option<String> {
         let found = self.sharing.lock();
         let shared = found.shared.as_ref()?.display();
-        let is_stalled = found
-            .working_since
-            .is_some_and(|it| it.elapsed() > STALL_TIMEOUT);
+        let mut progress = found.working_since.iter().chain(&found.checking_since);
+        let is_stalled = progress.any(|it| it.elapsed() > STALL_TIMEOUT);
 
         if is_stalled || self.state.ended().shared().is_hanging() {
             return Some(format!("{shared} does not answer: repair its mount"));

@@ -96,6 +96,7 @@ pub(super) fn start(
     if let Some(shared) = &config.shared_logs {
         let attaching = sharing::attach_logs(context.clone(), shared.clone());
         tasks.spawn("shared logs", attaching);
+        tasks.spawn("shared log checks", sharing::check_logs(context.clone()));
         let moving = sharing::move_logs(context.clone(), shared.clone());
         tasks.spawn("ended log mover", moving);
     }

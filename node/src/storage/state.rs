@@ -14,6 +14,7 @@
 //! that it does not name is garbage, which the next start removes.
 
 mod attached_logs;
+pub(crate) mod copy_checks;
 mod database;
 mod directory;
 mod ended_log;

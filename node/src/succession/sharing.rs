@@ -6,8 +6,9 @@
 //! | here and shared | deletes its own copy, if that is configured, a backup reaches past the log's end, and it has read all of the shared one |
 //! | only shared | serves it from there |
 //!
-//! One task probes the directory and attaches logs, and another copies and deletes. Nothing waits for
-//! either, so a mount that hangs is a health problem, and makes only its own logs unavailable.
+//! One task probes the directory and attaches logs, one checks whole copies, and one copies and
+//! deletes. Nothing waits for them, so a mount that hangs is a health problem, and makes only its own
+//! logs unavailable.
 //!
 //! For example, log 3 ends, and node 1 copies it. The next backup reports an entry of log 4. Each node
 //! then reads the shared copy, checks it against the genesis of log 4, and deletes its own.
@@ -26,11 +27,12 @@ use tokio::task::spawn_blocking;
 use crate::{
     config::SharedLogs,
     context::{NodeContext, SharingStatus},
-    failure::damage::REPLACE,
     storage::state::{
         EndedLogs, StoreError,
-        shared_dir::{MARKER, SharedDir, check_whole},
+        copy_checks::{CopyFault, PassedChecks},
+        shared_dir::{MARKER, SharedDir},
     },
+    time::unix_ns,
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -39,6 +41,8 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_min
 const RECHECK_INTERVAL: Duration = Duration::from_secs(20);
 /// In the data directory: the shared directory, once this node has seen its marker.
 const SEEN: &str = "shared-logs";
+/// In the data directory: the [`PassedChecks`], so that a restart neither repeats nor postpones them.
+const CHECKED: &str = "shared-logs-checked";
 
 impl NodeContext {
     /// Returns whether anything but this node's shared directory has a log.
@@ -117,27 +121,40 @@ impl LogMover {
     /// Attaches a log, and returns its problem. It `is_needed` if nothing else has it.
     fn attach(&self, end: &v1::Predecessor, is_needed: bool) -> Option<String> {
         let (log, path) = (logs::log_of(end.size), self.shared.0.display());
-        let damaged = match self.ended.shared().attach(&self.shared, end) {
-            Ok(damaged) => damaged,
-            Err(error) => return Some(format!("log {log} cannot be read in {path}: {error}")),
+        if let Err(error) = self.ended.shared().attach(&self.shared, end) {
+            return Some(format!(
+                "log {log} cannot be read in {path} ({error}): repair its mount"
+            ));
+        }
+
+        let faults = self.ended.shared().checks().faults(end);
+        let may_be_intact = faults.iter().any(|it| it.1 == CopyFault::Unreadable);
+        let describe = |(copy, fault, reason): (PathBuf, CopyFault, String)| {
+            let copy = copy.display();
+            match fault {
+                CopyFault::Unreadable => format!(
+                    "{copy} cannot be read ({reason}): repair its mount. It is served again once it \
+                     has passed a check"
+                ),
+                CopyFault::Damaged => format!(
+                    "{copy} has failed a check ({reason}): keep that folder, since the mount may be \
+                     at fault. The check is repeated"
+                ),
+                CopyFault::Replaced => format!(
+                    "{copy} is damaged ({reason}), and another copy has passed a check: delete that \
+                     folder"
+                ),
+            }
         };
 
-        let damage = damaged.first().map(|(copy, reason)| {
-            // The advice for a node's own state does not apply.
-            let reason = reason.replace(&format!("; {REPLACE}"), "");
-            format!(
-                "{} is damaged ({reason}): delete that folder",
-                copy.display()
-            )
-        });
-        let is_lost = is_needed && self.ended.shared().copy_of(log).is_none();
+        let is_lost = is_needed && !may_be_intact && self.ended.shared().copy_of(log).is_none();
         let remedy = is_lost.then(|| {
             format!(
                 "{path} has no intact copy of log {log}: run `proofline-node recover shared-log \
                  --log {log} --backup BACKUP --shared-logs {path}`"
             )
         });
-        let problems: Vec<_> = damage.into_iter().chain(remedy).collect();
+        let problems: Vec<_> = faults.into_iter().map(describe).chain(remedy).collect();
         (!problems.is_empty()).then(|| problems.join(". "))
     }
 
@@ -179,8 +196,14 @@ impl LogMover {
 
         step();
         let is_busy = self.shared.clean(end, &self.writer)?;
-        if shared_copy().is_none() && !is_busy {
-            let is_wanted = || shared_copy().is_none();
+
+        // A copy that could not be read needs no replacement until a check has found damage.
+        let is_wanted = || {
+            let is_served = shared_copy().is_some();
+            let faults = self.ended.shared().checks().faults(end);
+            !is_served && faults.iter().all(|it| it.1 != CopyFault::Unreadable)
+        };
+        if is_wanted() && !is_busy {
             self.shared
                 .add((&own, end), &self.writer, is_wanted, step)?;
             tracing::info!(log, "an ended log is in the shared directory");
@@ -189,11 +212,7 @@ impl LogMover {
         let Some(copy) = shared_copy().filter(|_| may_delete) else {
             return Ok(());
         };
-        check_whole(&copy, end, step).inspect_err(|error| {
-            if matches!(error, StoreError::Corrupted { .. }) {
-                self.ended.shared().note_damage(&copy, error.to_string());
-            }
-        })?;
+        self.ended.shared().check(&copy, end, step)?;
         self.ended.delete_own(log)?;
         tracing::info!(log, "deleted this node's copy of a shared log");
         Ok(())
@@ -234,6 +253,44 @@ pub(crate) async fn attach_logs(context: NodeContext, settings: SharedLogs) {
 
         let sharing = sharing.clone();
         drop(spawn_blocking(move || sharing.probe(&due)).await);
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Reads all of each shared copy: when it is first seen, after a failed read, and monthly.
+pub(crate) async fn check_logs(context: NodeContext) {
+    let attached = context.state.ended().shared().clone();
+    let path = context.data_dir.join(CHECKED);
+
+    // Without that file, every copy is checked now.
+    let stored = fs::read(&path).ok();
+    let stored = stored.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    let mut stored: PassedChecks = stored.unwrap_or_default();
+    attached.checks().restore(&stored);
+
+    loop {
+        let due = attached.checks().next_due(Instant::now(), unix_ns());
+        if let Some((copy, end)) = due.filter(|_| context.sharing.lock().outage.is_none()) {
+            let (attached, status) = (attached.clone(), context.sharing.clone());
+            let check = move || {
+                let step = || status.lock().checking_since = Some(Instant::now());
+                step();
+                // The probe reports a failure.
+                drop(attached.check(&copy, &end, step));
+                status.lock().checking_since = None;
+            };
+            drop(spawn_blocking(check).await);
+        }
+
+        let passed = attached.checks().passed().clone();
+        if passed != stored {
+            stored.clone_from(&passed);
+            let path = path.clone();
+            let write = move || durable::replace(&path, &serde_json::to_vec(&passed)?);
+            if let Ok(Err(error)) = spawn_blocking(write).await {
+                tracing::warn!(%error, "cannot record which shared logs were checked");
+            }
+        }
         tokio::time::sleep(INTERVAL).await;
     }
 }

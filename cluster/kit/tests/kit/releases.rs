@@ -125,6 +125,19 @@ async fn stored_content_stays_erasable() {
 }
 
 #[tokio::test]
+async fn shared_log_is_served() {
+    let mut kit = open("0.6.0-shared");
+    let config = kit.plan().config(kit.node(0));
+    let setting = format!("shared_logs = {:?}\n", kit.path("shared"));
+    fs::write(&config, setting + &fs::read_to_string(&config).unwrap()).unwrap();
+    kit.restart_ahead(Duration::ZERO);
+
+    let replays = async || kit.proofline(&["evidence", "replay"]).exit_code == 0;
+    proofline_kit::eventually("both logs replay", replays).await;
+    assert_eq!(model_names(kit.events()), ["collected"]);
+}
+
+#[tokio::test]
 async fn relay_delivers_its_queue_once() {
     // The first release has no relay.
     for release in &RELEASES[1..] {

@@ -10,14 +10,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use proofline_proto::{logs, v1};
 
 use super::{
     EndedLog, StoreError,
+    copy_checks::CopyChecks,
     database::Caches,
-    shared_dir::{SharedDir, check_files},
+    shared_dir::{SharedDir, check_files, check_whole},
 };
+use crate::time::unix_ns;
 
 /// The mount hangs if a look at it takes longer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,8 +39,7 @@ pub(crate) struct AttachedLogs {
 #[derive(Debug, Default)]
 struct Known {
     logs: BTreeMap<u32, AttachedLog>,
-    /// Copies in which a read has found damage, each with the reason.
-    damaged: BTreeMap<PathBuf, String>,
+    checks: CopyChecks,
     /// When the probe that is running last made progress.
     probing_since: Option<Instant>,
 }
@@ -111,7 +112,8 @@ impl AttachedLogs {
             )
         };
 
-        let opened = Arc::new(EndedLog::open_with(&copy, &end, &self.caches.apart())?);
+        let opened = EndedLog::open_with(&copy, &end, &self.caches.apart());
+        let opened = Arc::new(opened.inspect_err(|it| self.suspend(&copy, &it.to_string()))?);
         if let Some(attached) = self
             .known
             .lock()
@@ -126,45 +128,71 @@ impl AttachedLogs {
         Ok(Some(opened))
     }
 
-    /// Attaches the first copy of a log that matches its end, or detaches the log if there is none.
-    /// Returns the damaged copies, each with the reason.
-    pub(crate) fn attach(
-        &self,
-        shared: &SharedDir,
-        end: &v1::Predecessor,
-    ) -> std::io::Result<Vec<(PathBuf, String)>> {
+    /// Attaches the first copy of a log that is in service and matches its end, or detaches the log
+    /// if there is none.
+    pub(crate) fn attach(&self, shared: &SharedDir, end: &v1::Predecessor) -> std::io::Result<()> {
         let log = logs::log_of(end.size);
         let current = self.copy_of(log);
-        let (mut intact, mut damaged) = (None, Vec::new());
+        let mut copies = shared.copies(end)?;
+        self.checks().list(end, &copies);
 
-        for copy in shared.copies(end)? {
-            let known_damage = self.known.lock().damaged.get(&copy).cloned();
-            let is_checked = current.as_ref() == Some(&copy);
-            let check = || {
-                check_files(&copy)?;
-                if !is_checked {
-                    EndedLog::open_with(&copy, end, &self.caches.apart())?;
-                }
-                Ok(())
-            };
-            match known_damage.or_else(|| check().err().map(|it: StoreError| it.to_string())) {
-                Some(reason) => damaged.push((copy, reason)),
-                None if is_checked || intact.is_none() => intact = Some(copy),
-                None => (),
+        copies.retain(|copy| {
+            if self.checks().has_failed(copy) {
+                return false;
             }
+            let mut looked = check_files(copy);
+            if looked.is_ok() && current.as_ref() != Some(copy) {
+                looked = EndedLog::open_with(copy, end, &self.caches.apart()).map(drop);
+            }
+            looked
+                .inspect_err(|error| self.suspend(copy, &error.to_string()))
+                .is_ok()
+        });
+
+        // A check may have failed meanwhile.
+        let mut known = self.known.lock();
+        copies.retain(|copy| !known.checks.has_failed(copy));
+        let attached = known.logs.get(&log);
+        if attached.is_some_and(|it| copies.contains(&it.copy)) {
+            return Ok(());
         }
 
         // Closing a log uses the mount, so it is dropped after the lock.
-        let _replaced = match intact {
-            Some(copy) if Some(&copy) == current.as_ref() => None,
+        let _replaced = match copies.into_iter().next() {
             Some(copy) => {
                 let (end, open) = (end.clone(), None);
-                let attached = AttachedLog { copy, end, open };
-                self.known.lock().logs.insert(log, attached)
+                known.logs.insert(log, AttachedLog { copy, end, open })
             }
-            None => self.known.lock().logs.remove(&log),
+            None => known.logs.remove(&log),
         };
-        Ok(damaged)
+        drop(known);
+        Ok(())
+    }
+
+    /// Locks what is known of the copies.
+    pub(crate) fn checks(&self) -> MappedMutexGuard<'_, CopyChecks> {
+        MutexGuard::map(self.known.lock(), |known| &mut known.checks)
+    }
+
+    /// Reads all of a copy, and puts it into service or takes it out.
+    pub(crate) fn check(
+        &self,
+        copy: &Path,
+        end: &v1::Predecessor,
+        step: impl Fn(),
+    ) -> Result<(), StoreError> {
+        let began = Instant::now();
+        let checked = check_files(copy).and_then(|()| check_whole(copy, end, step));
+
+        match &checked {
+            Ok(()) => self.checks().record_pass(copy, unix_ns()),
+            Err(error) => {
+                self.checks()
+                    .record_failed_check(copy, error, began.elapsed(), Instant::now());
+                self.detach(copy);
+            }
+        }
+        checked
     }
 
     /// Detaches every log, so that each is checked and opened again once the mount is back.
@@ -172,23 +200,13 @@ impl AttachedLogs {
         let _detached = std::mem::take(&mut self.known.lock().logs);
     }
 
-    /// Stops serving a copy for as long as this process runs.
-    pub(crate) fn note_damage(&self, copy: &Path, reason: String) {
-        let mut known = self.known.lock();
-        known.damaged.insert(copy.to_owned(), reason);
-        let _detached: Vec<_> = known.logs.extract_if(.., |_, it| it.copy == copy).collect();
-        drop(known);
-    }
-
-    /// Closes the logs that nobody reads, and detaches those in which a reader has met damage.
+    /// Closes the logs that nobody reads, and suspends those in which a read has failed.
     pub(crate) fn close_unused(&self) {
-        let (mut closed, mut damaged) = (Vec::new(), Vec::new());
+        let (mut closed, mut failed) = (Vec::new(), Vec::new());
         for attached in self.known.lock().logs.values_mut() {
-            let damage = attached
-                .open
-                .as_ref()
-                .and_then(|(it, _)| it.state.found_damage());
-            damaged.extend(damage.map(|reason| (attached.copy.clone(), reason)));
+            let open = attached.open.as_ref();
+            let failure = open.and_then(|(it, _)| it.state.failed_read());
+            failed.extend(failure.map(|reason| (attached.copy.clone(), reason.to_owned())));
             closed.extend(
                 attached
                     .open
@@ -196,8 +214,22 @@ impl AttachedLogs {
             );
         }
 
-        for (copy, reason) in damaged {
-            self.note_damage(&copy, reason);
+        for (copy, reason) in failed {
+            self.suspend(&copy, &reason);
         }
+    }
+
+    /// Stops serving a copy until it has passed a whole check.
+    fn suspend(&self, copy: &Path, reason: &str) {
+        tracing::warn!(copy = %copy.display(), reason, "cannot read a shared log; will check it");
+        self.checks()
+            .record_failed_read(copy, reason, Instant::now());
+        self.detach(copy);
+    }
+
+    fn detach(&self, copy: &Path) {
+        let mut known = self.known.lock();
+        let _detached: Vec<_> = known.logs.extract_if(.., |_, it| it.copy == copy).collect();
+        drop(known);
     }
 }

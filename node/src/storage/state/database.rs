@@ -3,7 +3,10 @@ mod options;
 mod sweep;
 mod write_buffer;
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::Path,
+    sync::{Arc, OnceLock},
+};
 
 use arc_swap::ArcSwapOption;
 use proofline_ledger::{
@@ -103,6 +106,7 @@ pub struct StateDb {
     /// What compactions drop while a sweep is in progress.
     sweep: Arc<ArcSwapOption<Sweep>>,
     damage: watch::Sender<Option<String>>,
+    failed_read: OnceLock<String>,
     // After `db`: a field is dropped after those before it, and the files go only when the database
     // is closed.
     directory: Arc<Directory>,
@@ -125,9 +129,9 @@ impl StateDb {
         })
     }
 
-    /// Returns the first damage that a reader has found.
-    pub(super) fn found_damage(&self) -> Option<String> {
-        self.damage.borrow().clone()
+    /// Returns the error of the first read that failed, for any reason.
+    pub(super) fn failed_read(&self) -> Option<&str> {
+        self.failed_read.get().map(String::as_str)
     }
 
     fn open_with(
@@ -163,6 +167,7 @@ impl StateDb {
             successor: None,
             sweep,
             damage: caches.damage.clone(),
+            failed_read: OnceLock::new(),
             directory,
         };
 
@@ -410,6 +415,7 @@ impl StateDb {
     fn unreadable(&self, table: Table, error: rocksdb::Error) -> StoreFault {
         let is_damaged = is_damage(&error);
         let reason = error.into_string();
+        self.failed_read.get_or_init(|| reason.clone());
         if !is_damaged {
             return StoreFault::Unreadable { table, reason };
         }

@@ -11,7 +11,8 @@
 //! locked, because a mounted bucket can do neither. Two writers may therefore both finish a copy.
 //!
 //! For example, node 1 is killed while it copies log 0, and leaves a folder without `done`. Node 2
-//! finishes a copy beside it, which every node then serves. Node 1 deletes its folder when it returns.
+//! finishes a copy beside it, which every node then serves. Node 1 deletes its folder when it returns,
+//! if the mount allows that.
 
 use std::{
     fs::{self, File},
@@ -59,15 +60,15 @@ impl SharedDir {
         self.copies(end).ok()?.iter().find_map(open)
     }
 
-    /// Deletes what this writer has left unfinished. Returns whether another one is at work.
+    /// Tries to delete what this writer has left unfinished. Returns whether another one is at work.
     pub(crate) fn clean(&self, end: &v1::Predecessor, writer: &str) -> Result<bool, StoreError> {
         let mut is_busy = false;
         for folder in self.folders(end, false).map_err(failed(&self.0))? {
             let name = folder.file_name().unwrap_or_default().to_string_lossy();
-            if name.starts_with(writer) {
-                fs::remove_dir_all(&folder).map_err(failed(&folder))?;
-            } else {
+            if !name.starts_with(writer) {
                 is_busy |= has_changed_lately(&folder);
+            } else if let Err(error) = fs::remove_dir_all(&folder) {
+                tracing::info!(%error, folder = %folder.display(), "an unfinished copy stays");
             }
         }
         Ok(is_busy)
@@ -155,7 +156,11 @@ impl SharedDir {
         let mut folders = Vec::new();
         for entry in listed {
             let path = entry?.path();
-            if path.is_dir() && listed_files(&path)?.is_some() == is_finished {
+
+            // What cannot be read may be a finished copy, so it is checked, and never cleaned.
+            let is_file = fs::metadata(&path).is_ok_and(|it| !it.is_dir());
+            let is_unfinished = matches!(listed_files(&path), Ok(None));
+            if !is_file && is_unfinished != is_finished {
                 folders.push(path);
             }
         }

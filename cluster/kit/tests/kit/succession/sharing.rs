@@ -3,13 +3,17 @@
 
 use std::{
     fs,
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::{Command, Output},
+    time::Duration,
 };
 
 use proofline_cluster::{RelaySettings, TENANT};
 use proofline_kit::{Kit, REGISTRARS, Relay, eventually, expect, prelude::*, program, told};
 use serde_json::{Value, json};
+
+const MONTH: Duration = Duration::from_hours(31 * 24);
 
 struct Shelf {
     kit: Kit,
@@ -28,7 +32,7 @@ impl Shelf {
             format!("shared_logs = {shared:?}\n{settings}\n{own}"),
         )
         .unwrap();
-        kit.restart_ahead(std::time::Duration::ZERO);
+        kit.restart_ahead(Duration::ZERO);
 
         let relay = kit.add_relay(RelaySettings {
             lines: "content = \"all\"",
@@ -155,7 +159,7 @@ async fn missing_empty_or_damaged_mount_is_named_and_stops_no_verdict() {
 
     fs::rename(&shared, &away).unwrap();
     shelf.until_problem("mount it").await;
-    shelf.kit.restart_ahead(std::time::Duration::ZERO);
+    shelf.kit.restart_ahead(Duration::ZERO);
     shelf.call("meanwhile").await;
     assert_eq!(shelf.calls(), (Some(4), 2));
     assert_eq!(shelf.found(), ["meanwhile", "new", "old"]);
@@ -182,15 +186,125 @@ async fn missing_empty_or_damaged_mount_is_named_and_stops_no_verdict() {
 
     let copy = shelf.copies().remove(0);
     fs::remove_file(largest_table(&copy)).unwrap();
-    shelf.kit.restart_ahead(std::time::Duration::ZERO);
+    shelf.kit.restart_ahead(Duration::ZERO);
     shelf.until_problem("recover shared-log").await;
+    assert!(!shelf.problems().contains("delete"), "it is the only copy");
     assert_eq!(shelf.calls(), (Some(4), 2));
 
     let rebuild = "shared-log --log 0 --backup backup --shared-logs shared";
     expect(&shelf.recover(rebuild), 0, "Log 0 is in shared");
     expect(&shelf.recover(rebuild), 0, "nothing was rebuilt");
+    shelf.until_problem("delete that folder").await;
     fs::remove_dir_all(copy).unwrap();
     shelf.until_whole(3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn intact_copy_returns_after_any_error_of_its_mount() {
+    let shelf = Shelf::with_a_moved_log().await;
+    let table = largest_table(&shelf.copies().remove(0));
+    let (bytes, away) = (fs::read(&table).unwrap(), shelf.kit.path("away"));
+    fs::rename(&table, &away).unwrap();
+
+    // The file is missing, cannot be opened, or reads as zeros.
+    let faults: [(&dyn Fn(), _); 3] = [
+        (&|| (), "keep that folder"),
+        (&|| symlink(&table, &table).unwrap(), "repair its mount"),
+        (
+            &|| fs::write(&table, vec![0; bytes.len()]).unwrap(),
+            "keep that folder",
+        ),
+    ];
+    for (inject, advice) in faults {
+        inject();
+        shelf.kit.advance(MONTH);
+        shelf.until_problem(advice).await;
+        assert!(!shelf.problems().contains("delete"), "{}", shelf.problems());
+        assert_eq!(shelf.calls(), (Some(4), 1));
+
+        fs::rename(&away, &table).unwrap();
+        shelf.until_whole(2).await;
+        fs::rename(&table, &away).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_returns_after_a_read_of_its_open_files_has_failed() {
+    let mut shelf = Shelf::with_a_moved_log().await;
+    shelf.kit.restart_ahead(Duration::ZERO);
+    let is_open = async || shelf.kit.proofline(&["log", "show", "0"]).exit_code == 0;
+    eventually("the log is open", is_open).await;
+
+    let mut tables = proofline_kit::files(&shelf.copies().remove(0));
+    tables.retain(|it| it.extension().is_some_and(|it| it == "sst"));
+    let contents = Vec::from_iter(tables.iter().map(|it| fs::read(it).unwrap()));
+    let overwrite = |with: fn(&[u8]) -> Vec<u8>| {
+        for (table, bytes) in tables.iter().zip(&contents) {
+            fs::write(table, with(bytes)).unwrap();
+        }
+    };
+
+    overwrite(|bytes| vec![0; bytes.len()]);
+    let query = format!("log query --session old --tenant {TENANT} --timeout 1");
+    assert!(!shelf.kit.typed("auditor", &query).status.success());
+    shelf.until_problem("keep that folder").await;
+
+    overwrite(<[u8]>::to_vec);
+    shelf.until_whole(2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn monthly_check_finds_a_flipped_bit_across_restarts() {
+    let mut shelf = Shelf::with_a_moved_log().await;
+    let checked = shelf.kit.path("node-1/shared-logs-checked");
+    eventually("the pass is stored", async || Path::new(&checked).exists()).await;
+
+    let table = largest_table(&shelf.copies().remove(0));
+    let mut bytes = fs::read(&table).unwrap();
+    bytes[10] ^= 1;
+    fs::write(&table, &bytes).unwrap();
+
+    shelf.kit.restart_ahead(MONTH);
+    shelf.until_problem("has failed a check").await;
+}
+
+/// Makes a file undeletable until it is dropped.
+struct Immutable(PathBuf);
+
+impl Immutable {
+    fn set(&self, flag: &str) -> bool {
+        let status = Command::new("chattr").arg(flag).arg(&self.0).status();
+        status.unwrap().success()
+    }
+}
+
+impl Drop for Immutable {
+    fn drop(&mut self) {
+        self.set("-i");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
+async fn undeletable_unfinished_copy_stops_no_sharing() {
+    let mut shelf = Shelf::with("delete_own_copies = true");
+    shelf.call("old").await;
+    shelf.kit.end_log();
+    shelf.call("new").await;
+    eventually("it is shared", async || shelf.copies().len() == 1).await;
+
+    // As if the node had been killed before it finished the copy.
+    shelf.kit.stop_node();
+    let copy = shelf.copies().remove(0);
+    fs::remove_file(copy.join("done")).unwrap();
+    let table = Immutable(largest_table(&copy));
+    assert!(table.set("+i"));
+    shelf.kit.start_node();
+
+    shelf.back_up();
+    eventually("it is deleted", async || !shelf.has_own_copy()).await;
+    shelf.until_whole(2).await;
+    assert!(table.0.exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -224,7 +338,7 @@ async fn hanging_mount_stops_no_verdict_and_no_containment() {
             .unwrap()
             .success()
     );
-    shelf.kit.restart_ahead(std::time::Duration::ZERO);
+    shelf.kit.restart_ahead(Duration::ZERO);
 
     shelf.call("meanwhile").await;
     shelf
@@ -248,7 +362,7 @@ async fn copy_with_a_cut_list_of_files_is_not_finished() {
 
     for kept in [0, names.find('\n').unwrap() + 1] {
         fs::write(&done, &names[..kept]).unwrap();
-        shelf.kit.restart_ahead(std::time::Duration::ZERO);
+        shelf.kit.restart_ahead(Duration::ZERO);
         shelf.until_problem("no intact copy").await;
     }
 }
