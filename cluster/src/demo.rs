@@ -33,6 +33,7 @@ use self::{
 };
 use crate::{admin::Admin, lifecycle, sample};
 
+const RETENTION_DAYS: u32 = 30;
 const INCIDENT: &str = "4711";
 const RULES_FILE: &str = "rules.cedar";
 /// The default output directory.
@@ -197,7 +198,7 @@ impl Demo {
              entry of the log",
         );
 
-        self.admin.set_retention(lifecycle::RETENTION_DAYS).await?;
+        self.admin.set_retention(RETENTION_DAYS).await?;
         let index = Gateway::register(&self.admin, &self.work).await?;
         print_indented(&format!(
             "entry {}: the collector {COLLECTOR}, for tenant {TENANT}, by operator alice",

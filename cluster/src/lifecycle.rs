@@ -12,7 +12,6 @@ use proofline_client::{Client, Profile, RetryPolicy};
 use proofline_cluster::{
     Binaries, Cluster, OutletKeyKind, Plan, PlannedRelay, RelaySettings, Tls, terminate,
 };
-use proofline_ledger::payloads::retention_floor;
 use proofline_proto::v1;
 
 use crate::admin::{self, Admin, quoted};
@@ -24,8 +23,6 @@ const RELAY_PROCESS: &str = "relay-process";
 /// File with the process id of the demo's console.
 const CONSOLE_PROCESS: &str = "console-process";
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// Days for which a new cluster keeps payloads, if its apply version allows so few.
-pub(crate) const RETENTION_DAYS: u32 = 30;
 /// The documented exit code for a degraded cluster.
 const DEGRADED: u8 = 7;
 
@@ -52,11 +49,7 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
         plan.begin_under(apply_version)?;
         add_outlet_keys(&plan)?;
 
-        let cluster = Cluster::of(plan, binaries).lasting().bootstrap().await?;
-        Admin::of(&cluster.plan)?
-            .set_retention(RETENTION_DAYS.max(retention_floor(apply_version)))
-            .await?;
-        cluster
+        Cluster::of(plan, binaries).lasting().bootstrap().await?
     };
 
     let plan = cluster.plan.clone();

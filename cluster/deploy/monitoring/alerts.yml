@@ -237,6 +237,15 @@ groups:
           description: Run `journalctl -u proofline-backup` on the machine that makes the backups, or set up its timer.
           runbook: docs/operating/back-up.md#back-up-every-day
 
+      - alert: ProoflineBackupLacksPayloads
+        expr: min by (cluster) (proofline_backup_lacks_payloads) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the last backup may lack the payloads"
+          description: Give the backup `--payloads --keys DIR`, or decline the payloads with `--without-payloads`.
+          runbook: docs/operating/back-up.md#back-up-payloads
+
       # A restarted or new node counts up to what the others have, so compare the cluster's highest counts, not each node's.
       # The range reaches back across the outage that precedes a recovery.
       - alert: ProoflineEventsLost

@@ -372,9 +372,10 @@ fn two_disks_are_lost(years: &mut Years) {
 }
 
 fn all_disks_are_lost(years: &mut Years) {
-    years
-        .machines
-        .run("alice", "proofline cluster backup backup");
+    years.machines.run(
+        "alice",
+        "proofline cluster backup backup --without-payloads",
+    );
     let status = years.machines.status_with("0 hours ago");
     assert!(!status.contains("warning"), "{status}");
     assert_eq!(

@@ -12,7 +12,7 @@ use prometheus_client::{
     registry::Registry,
 };
 use proofline_ledger::{EntryIndex, TreeSize, cosigners, entry, listing, outlets};
-use proofline_proto::v1::NodeStatus;
+use proofline_proto::v1::{BackupContent, NodeStatus};
 
 use crate::{
     context::NodeContext,
@@ -283,6 +283,16 @@ fn add_redundancy_gauges(node: &NodeContext, gauges: &mut Registry) {
         "backup_age_seconds",
         "Time since the last backup finished; +Inf if none is known",
         ConstGauge::new(age),
+    );
+
+    let may_lack_payloads = match found.last_backup_content() {
+        BackupContent::Complete | BackupContent::PayloadsDeclined => false,
+        BackupContent::PayloadsMissing | BackupContent::Unspecified => age.is_finite(),
+    };
+    gauges.register(
+        "backup_lacks_payloads",
+        "1 if the ledger has payloads, and the last backup is not known to have saved or declined them",
+        ConstGauge::new(i64::from(may_lack_payloads)),
     );
 }
 

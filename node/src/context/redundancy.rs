@@ -6,7 +6,7 @@ use proofline_ledger::{StoreFault, listing};
 use proofline_proto::v1::{self, OperatorRole, Role};
 
 use super::NodeContext;
-use crate::time::unix_ns;
+use crate::{storage::last_backup::BackupRun, time::unix_ns};
 
 impl NodeContext {
     /// `others` are the statuses of the other members that respond. Blocks on disk I/O.
@@ -78,12 +78,23 @@ impl NodeContext {
                 servers: servers.collect(),
             }
         };
+
+        let mut last_backup = self.last_backup_among(others);
+        let has_no_payloads = self.payloads.vault().last_number() == 0;
+        if last_backup.unix_ns > 0
+            && last_backup.content == v1::BackupContent::Unspecified
+            && has_no_payloads
+        {
+            last_backup.content = v1::BackupContent::Complete;
+        }
+
         Ok(v1::Redundancy {
             registrars: keys(OperatorRole::Registrar),
             responders: keys(OperatorRole::Responder),
             administrators: count(administrators.len()),
             ended_logs: (0..state.log()).map(copies).collect(),
-            last_backup_unix_ns: self.last_backup_among(others),
+            last_backup_unix_ns: last_backup.unix_ns,
+            last_backup_content: last_backup.content.into(),
             loss_reports: count(listing::loss_reports(&*state, "*")?.len()),
         })
     }
@@ -100,13 +111,15 @@ impl NodeContext {
 
     /// A time in the future is ignored: a node whose clock once jumped must not hide that backups
     /// have stopped.
-    pub(crate) fn last_backup_among(&self, others: &[v1::NodeStatus]) -> u64 {
-        let times = others.iter().map(|node| node.last_backup_unix_ns);
+    pub(crate) fn last_backup_among(&self, others: &[v1::NodeStatus]) -> BackupRun {
+        let runs = others.iter().map(|node| BackupRun {
+            unix_ns: node.last_backup_unix_ns,
+            content: node.last_backup_content(),
+        });
         let now = unix_ns();
-        times
-            .chain([self.last_backup.unix_ns()])
-            .filter(|time| *time <= now)
+        runs.chain([self.last_backup.get()])
+            .filter(|run| run.unix_ns <= now)
             .max()
-            .unwrap_or(0)
+            .unwrap_or_default()
     }
 }

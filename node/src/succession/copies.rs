@@ -39,7 +39,7 @@ pub(crate) async fn share_last_backup(context: NodeContext) {
         }
 
         let last = context.last_backup.clone();
-        if newest > last.unix_ns()
+        if newest > last.get()
             && let Ok(Err(error)) = spawn_blocking(move || last.set(newest)).await
         {
             tracing::warn!(%error, "cannot record the time of the last backup");

@@ -85,6 +85,59 @@ func (ApprovalState) EnumDescriptor() ([]byte, []int) {
 	return file_proofline_v1_api_proto_rawDescGZIP(), []int{0}
 }
 
+// What a run of a backup saved beside the entries.
+type BackupContent int32
+
+const (
+	BackupContent_BACKUP_CONTENT_UNSPECIFIED       BackupContent = 0 // unknown: releases up to 0.6.0 do not say
+	BackupContent_BACKUP_CONTENT_COMPLETE          BackupContent = 1 // the payloads, or the ledger had none
+	BackupContent_BACKUP_CONTENT_PAYLOADS_DECLINED BackupContent = 2 // nothing, as the operator chose
+	BackupContent_BACKUP_CONTENT_PAYLOADS_MISSING  BackupContent = 3 // nothing, although the ledger may have payloads
+)
+
+// Enum value maps for BackupContent.
+var (
+	BackupContent_name = map[int32]string{
+		0: "BACKUP_CONTENT_UNSPECIFIED",
+		1: "BACKUP_CONTENT_COMPLETE",
+		2: "BACKUP_CONTENT_PAYLOADS_DECLINED",
+		3: "BACKUP_CONTENT_PAYLOADS_MISSING",
+	}
+	BackupContent_value = map[string]int32{
+		"BACKUP_CONTENT_UNSPECIFIED":       0,
+		"BACKUP_CONTENT_COMPLETE":          1,
+		"BACKUP_CONTENT_PAYLOADS_DECLINED": 2,
+		"BACKUP_CONTENT_PAYLOADS_MISSING":  3,
+	}
+)
+
+func (x BackupContent) Enum() *BackupContent {
+	p := new(BackupContent)
+	*p = x
+	return p
+}
+
+func (x BackupContent) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (BackupContent) Descriptor() protoreflect.EnumDescriptor {
+	return file_proofline_v1_api_proto_enumTypes[1].Descriptor()
+}
+
+func (BackupContent) Type() protoreflect.EnumType {
+	return &file_proofline_v1_api_proto_enumTypes[1]
+}
+
+func (x BackupContent) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use BackupContent.Descriptor instead.
+func (BackupContent) EnumDescriptor() ([]byte, []int) {
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{1}
+}
+
 type HealthEffect int32
 
 const (
@@ -121,11 +174,11 @@ func (x HealthEffect) String() string {
 }
 
 func (HealthEffect) Descriptor() protoreflect.EnumDescriptor {
-	return file_proofline_v1_api_proto_enumTypes[1].Descriptor()
+	return file_proofline_v1_api_proto_enumTypes[2].Descriptor()
 }
 
 func (HealthEffect) Type() protoreflect.EnumType {
-	return &file_proofline_v1_api_proto_enumTypes[1]
+	return &file_proofline_v1_api_proto_enumTypes[2]
 }
 
 func (x HealthEffect) Number() protoreflect.EnumNumber {
@@ -134,7 +187,7 @@ func (x HealthEffect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HealthEffect.Descriptor instead.
 func (HealthEffect) EnumDescriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{1}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{2}
 }
 
 type NodeRole int32
@@ -176,11 +229,11 @@ func (x NodeRole) String() string {
 }
 
 func (NodeRole) Descriptor() protoreflect.EnumDescriptor {
-	return file_proofline_v1_api_proto_enumTypes[2].Descriptor()
+	return file_proofline_v1_api_proto_enumTypes[3].Descriptor()
 }
 
 func (NodeRole) Type() protoreflect.EnumType {
-	return &file_proofline_v1_api_proto_enumTypes[2]
+	return &file_proofline_v1_api_proto_enumTypes[3]
 }
 
 func (x NodeRole) Number() protoreflect.EnumNumber {
@@ -189,7 +242,7 @@ func (x NodeRole) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeRole.Descriptor instead.
 func (NodeRole) EnumDescriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{2}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{3}
 }
 
 // What is known of a call's end. An outcome supersedes only one of a lower number.
@@ -235,11 +288,11 @@ func (x CallState) String() string {
 }
 
 func (CallState) Descriptor() protoreflect.EnumDescriptor {
-	return file_proofline_v1_api_proto_enumTypes[3].Descriptor()
+	return file_proofline_v1_api_proto_enumTypes[4].Descriptor()
 }
 
 func (CallState) Type() protoreflect.EnumType {
-	return &file_proofline_v1_api_proto_enumTypes[3]
+	return &file_proofline_v1_api_proto_enumTypes[4]
 }
 
 func (x CallState) Number() protoreflect.EnumNumber {
@@ -248,7 +301,7 @@ func (x CallState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CallState.Descriptor instead.
 func (CallState) EnumDescriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{3}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{4}
 }
 
 type ListLogsRequest struct {
@@ -2145,12 +2198,13 @@ func (x *GetFactsResponse) GetFacts() []byte {
 }
 
 type GetRulesRequest struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	ActivatedIndex uint64                 `protobuf:"varint,1,opt,name=activated_index,json=activatedIndex,proto3" json:"activated_index,omitempty"` // 0: the active rule set
-	CollectorId    string                 `protobuf:"bytes,2,opt,name=collector_id,json=collectorId,proto3" json:"collector_id,omitempty"`           // the caller is this collector: it needs no role, and gets only the active set
-	KnownIndex     uint64                 `protobuf:"varint,3,opt,name=known_index,json=knownIndex,proto3" json:"known_index,omitempty"`             // for a collector: if this entry activated the set, the response has only its summary
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	ActivatedIndex   uint64                 `protobuf:"varint,1,opt,name=activated_index,json=activatedIndex,proto3" json:"activated_index,omitempty"`      // 0: the active rule set
+	CollectorId      string                 `protobuf:"bytes,2,opt,name=collector_id,json=collectorId,proto3" json:"collector_id,omitempty"`                // the caller is this collector: it needs no role, and gets only the active set
+	KnownIndex       uint64                 `protobuf:"varint,3,opt,name=known_index,json=knownIndex,proto3" json:"known_index,omitempty"`                  // for a collector: if this entry activated the set, the response has only its summary
+	ExceptionsDigest []byte                 `protobuf:"bytes,4,opt,name=exceptions_digest,json=exceptionsDigest,proto3" json:"exceptions_digest,omitempty"` // return the exceptions with this digest, and not those in force
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GetRulesRequest) Reset() {
@@ -2204,6 +2258,13 @@ func (x *GetRulesRequest) GetKnownIndex() uint64 {
 	return 0
 }
 
+func (x *GetRulesRequest) GetExceptionsDigest() []byte {
+	if x != nil {
+		return x.ExceptionsDigest
+	}
+	return nil
+}
+
 type GetRulesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RuleSet       *RuleSetSummary        `protobuf:"bytes,1,opt,name=rule_set,json=ruleSet,proto3" json:"rule_set,omitempty"` // absent when no rule set is active
@@ -2214,6 +2275,7 @@ type GetRulesResponse struct {
 	Bundle        *RuleBundle            `protobuf:"bytes,6,opt,name=bundle,proto3" json:"bundle,omitempty"`                                  // with the whole stream in `deflated`
 	Entry         []byte                 `protobuf:"bytes,7,opt,name=entry,proto3" json:"entry,omitempty"`                                    // for a collector: the exact entry of the activation, if the node has it
 	ApplyVersion  uint32                 `protobuf:"varint,8,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"` // the active one; 0 from nodes before release 0.3.0
+	Exceptions    []*TenantExceptions    `protobuf:"bytes,9,rep,name=exceptions,proto3" json:"exceptions,omitempty"`                          // of each tenant that the caller may read
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2304,6 +2366,81 @@ func (x *GetRulesResponse) GetApplyVersion() uint32 {
 	return 0
 }
 
+func (x *GetRulesResponse) GetExceptions() []*TenantExceptions {
+	if x != nil {
+		return x.Exceptions
+	}
+	return nil
+}
+
+type TenantExceptions struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	TenantId       string                 `protobuf:"bytes,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
+	Exceptions     string                 `protobuf:"bytes,2,opt,name=exceptions,proto3" json:"exceptions,omitempty"` // Cedar policies
+	ActivatedIndex uint64                 `protobuf:"varint,3,opt,name=activated_index,json=activatedIndex,proto3" json:"activated_index,omitempty"`
+	Digest         []byte                 `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *TenantExceptions) Reset() {
+	*x = TenantExceptions{}
+	mi := &file_proofline_v1_api_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantExceptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantExceptions) ProtoMessage() {}
+
+func (x *TenantExceptions) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_api_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantExceptions.ProtoReflect.Descriptor instead.
+func (*TenantExceptions) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *TenantExceptions) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+func (x *TenantExceptions) GetExceptions() string {
+	if x != nil {
+		return x.Exceptions
+	}
+	return ""
+}
+
+func (x *TenantExceptions) GetActivatedIndex() uint64 {
+	if x != nil {
+		return x.ActivatedIndex
+	}
+	return 0
+}
+
+func (x *TenantExceptions) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
 type RuleSetSummary struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	ActivatedIndex   uint64                 `protobuf:"varint,1,opt,name=activated_index,json=activatedIndex,proto3" json:"activated_index,omitempty"`
@@ -2317,7 +2454,7 @@ type RuleSetSummary struct {
 
 func (x *RuleSetSummary) Reset() {
 	*x = RuleSetSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[34]
+	mi := &file_proofline_v1_api_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2329,7 +2466,7 @@ func (x *RuleSetSummary) String() string {
 func (*RuleSetSummary) ProtoMessage() {}
 
 func (x *RuleSetSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[34]
+	mi := &file_proofline_v1_api_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2342,7 +2479,7 @@ func (x *RuleSetSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RuleSetSummary.ProtoReflect.Descriptor instead.
 func (*RuleSetSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{34}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RuleSetSummary) GetActivatedIndex() uint64 {
@@ -2392,7 +2529,7 @@ type ListApprovalsRequest struct {
 
 func (x *ListApprovalsRequest) Reset() {
 	*x = ListApprovalsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[35]
+	mi := &file_proofline_v1_api_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2404,7 +2541,7 @@ func (x *ListApprovalsRequest) String() string {
 func (*ListApprovalsRequest) ProtoMessage() {}
 
 func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[35]
+	mi := &file_proofline_v1_api_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2417,7 +2554,7 @@ func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListApprovalsRequest.ProtoReflect.Descriptor instead.
 func (*ListApprovalsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{35}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ListApprovalsRequest) GetTenantId() string {
@@ -2458,7 +2595,7 @@ type ListApprovalsResponse struct {
 
 func (x *ListApprovalsResponse) Reset() {
 	*x = ListApprovalsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[36]
+	mi := &file_proofline_v1_api_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2470,7 +2607,7 @@ func (x *ListApprovalsResponse) String() string {
 func (*ListApprovalsResponse) ProtoMessage() {}
 
 func (x *ListApprovalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[36]
+	mi := &file_proofline_v1_api_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2483,7 +2620,7 @@ func (x *ListApprovalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListApprovalsResponse.ProtoReflect.Descriptor instead.
 func (*ListApprovalsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{36}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListApprovalsResponse) GetApprovals() []*Approval {
@@ -2530,7 +2667,7 @@ type Approval struct {
 
 func (x *Approval) Reset() {
 	*x = Approval{}
-	mi := &file_proofline_v1_api_proto_msgTypes[37]
+	mi := &file_proofline_v1_api_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2542,7 +2679,7 @@ func (x *Approval) String() string {
 func (*Approval) ProtoMessage() {}
 
 func (x *Approval) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[37]
+	mi := &file_proofline_v1_api_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2555,7 +2692,7 @@ func (x *Approval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Approval.ProtoReflect.Descriptor instead.
 func (*Approval) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{37}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Approval) GetTenantId() string {
@@ -2725,7 +2862,7 @@ type OperatorDecision struct {
 
 func (x *OperatorDecision) Reset() {
 	*x = OperatorDecision{}
-	mi := &file_proofline_v1_api_proto_msgTypes[38]
+	mi := &file_proofline_v1_api_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2737,7 +2874,7 @@ func (x *OperatorDecision) String() string {
 func (*OperatorDecision) ProtoMessage() {}
 
 func (x *OperatorDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[38]
+	mi := &file_proofline_v1_api_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2750,7 +2887,7 @@ func (x *OperatorDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorDecision.ProtoReflect.Descriptor instead.
 func (*OperatorDecision) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{38}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *OperatorDecision) GetIndex() uint64 {
@@ -2795,7 +2932,7 @@ type ListUnresolvedRequest struct {
 
 func (x *ListUnresolvedRequest) Reset() {
 	*x = ListUnresolvedRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[39]
+	mi := &file_proofline_v1_api_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2807,7 +2944,7 @@ func (x *ListUnresolvedRequest) String() string {
 func (*ListUnresolvedRequest) ProtoMessage() {}
 
 func (x *ListUnresolvedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[39]
+	mi := &file_proofline_v1_api_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2820,7 +2957,7 @@ func (x *ListUnresolvedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUnresolvedRequest.ProtoReflect.Descriptor instead.
 func (*ListUnresolvedRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{39}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListUnresolvedRequest) GetTenantId() string {
@@ -2878,7 +3015,7 @@ type ListUnresolvedResponse struct {
 
 func (x *ListUnresolvedResponse) Reset() {
 	*x = ListUnresolvedResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[40]
+	mi := &file_proofline_v1_api_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2890,7 +3027,7 @@ func (x *ListUnresolvedResponse) String() string {
 func (*ListUnresolvedResponse) ProtoMessage() {}
 
 func (x *ListUnresolvedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[40]
+	mi := &file_proofline_v1_api_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2903,7 +3040,7 @@ func (x *ListUnresolvedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUnresolvedResponse.ProtoReflect.Descriptor instead.
 func (*ListUnresolvedResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{40}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListUnresolvedResponse) GetIntents() []*UnresolvedIntent {
@@ -2950,7 +3087,7 @@ type UnresolvedIntent struct {
 
 func (x *UnresolvedIntent) Reset() {
 	*x = UnresolvedIntent{}
-	mi := &file_proofline_v1_api_proto_msgTypes[41]
+	mi := &file_proofline_v1_api_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2962,7 +3099,7 @@ func (x *UnresolvedIntent) String() string {
 func (*UnresolvedIntent) ProtoMessage() {}
 
 func (x *UnresolvedIntent) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[41]
+	mi := &file_proofline_v1_api_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2975,7 +3112,7 @@ func (x *UnresolvedIntent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnresolvedIntent.ProtoReflect.Descriptor instead.
 func (*UnresolvedIntent) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{41}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *UnresolvedIntent) GetIndex() uint64 {
@@ -3046,7 +3183,7 @@ type ListIncidentsRequest struct {
 
 func (x *ListIncidentsRequest) Reset() {
 	*x = ListIncidentsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[42]
+	mi := &file_proofline_v1_api_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3058,7 +3195,7 @@ func (x *ListIncidentsRequest) String() string {
 func (*ListIncidentsRequest) ProtoMessage() {}
 
 func (x *ListIncidentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[42]
+	mi := &file_proofline_v1_api_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3071,7 +3208,7 @@ func (x *ListIncidentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIncidentsRequest.ProtoReflect.Descriptor instead.
 func (*ListIncidentsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{42}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListIncidentsRequest) GetTenantId() string {
@@ -3112,7 +3249,7 @@ type ListIncidentsResponse struct {
 
 func (x *ListIncidentsResponse) Reset() {
 	*x = ListIncidentsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[43]
+	mi := &file_proofline_v1_api_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3124,7 +3261,7 @@ func (x *ListIncidentsResponse) String() string {
 func (*ListIncidentsResponse) ProtoMessage() {}
 
 func (x *ListIncidentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[43]
+	mi := &file_proofline_v1_api_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3137,7 +3274,7 @@ func (x *ListIncidentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIncidentsResponse.ProtoReflect.Descriptor instead.
 func (*ListIncidentsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{43}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListIncidentsResponse) GetIncidents() []*IncidentSummary {
@@ -3170,7 +3307,7 @@ type IncidentSummary struct {
 
 func (x *IncidentSummary) Reset() {
 	*x = IncidentSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[44]
+	mi := &file_proofline_v1_api_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3182,7 +3319,7 @@ func (x *IncidentSummary) String() string {
 func (*IncidentSummary) ProtoMessage() {}
 
 func (x *IncidentSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[44]
+	mi := &file_proofline_v1_api_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3195,7 +3332,7 @@ func (x *IncidentSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncidentSummary.ProtoReflect.Descriptor instead.
 func (*IncidentSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{44}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *IncidentSummary) GetIncidentId() string {
@@ -3266,7 +3403,7 @@ type IncidentStep struct {
 
 func (x *IncidentStep) Reset() {
 	*x = IncidentStep{}
-	mi := &file_proofline_v1_api_proto_msgTypes[45]
+	mi := &file_proofline_v1_api_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3278,7 +3415,7 @@ func (x *IncidentStep) String() string {
 func (*IncidentStep) ProtoMessage() {}
 
 func (x *IncidentStep) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[45]
+	mi := &file_proofline_v1_api_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3291,7 +3428,7 @@ func (x *IncidentStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncidentStep.ProtoReflect.Descriptor instead.
 func (*IncidentStep) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{45}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *IncidentStep) GetStage() IncidentStage {
@@ -3322,6 +3459,179 @@ func (x *IncidentStep) GetNote() string {
 	return ""
 }
 
+type ListPseudonymKeysRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPseudonymKeysRequest) Reset() {
+	*x = ListPseudonymKeysRequest{}
+	mi := &file_proofline_v1_api_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPseudonymKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPseudonymKeysRequest) ProtoMessage() {}
+
+func (x *ListPseudonymKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_api_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPseudonymKeysRequest.ProtoReflect.Descriptor instead.
+func (*ListPseudonymKeysRequest) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *ListPseudonymKeysRequest) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+// What the ledger knows of a tenant's pseudonym keys.
+type PseudonymKeyList struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Keys           []*ListedKey           `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`                                              // oldest first; empty before apply version 7
+	UsedBeforeList bool                   `protobuf:"varint,2,opt,name=used_before_list,json=usedBeforeList,proto3" json:"used_before_list,omitempty"` // a relay has used keys for the tenant, which are not listed before apply version 7
+	Overflowed     bool                   `protobuf:"varint,3,opt,name=overflowed,proto3" json:"overflowed,omitempty"`                                 // an event named a key for which the list had no room
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *PseudonymKeyList) Reset() {
+	*x = PseudonymKeyList{}
+	mi := &file_proofline_v1_api_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PseudonymKeyList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PseudonymKeyList) ProtoMessage() {}
+
+func (x *PseudonymKeyList) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_api_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PseudonymKeyList.ProtoReflect.Descriptor instead.
+func (*PseudonymKeyList) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *PseudonymKeyList) GetKeys() []*ListedKey {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *PseudonymKeyList) GetUsedBeforeList() bool {
+	if x != nil {
+		return x.UsedBeforeList
+	}
+	return false
+}
+
+func (x *PseudonymKeyList) GetOverflowed() bool {
+	if x != nil {
+		return x.Overflowed
+	}
+	return false
+}
+
+type ListedKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Fingerprint   []byte                 `protobuf:"bytes,1,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`                    // 4 bytes
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                               // the entry that listed it
+	CollectorId   string                 `protobuf:"bytes,3,opt,name=collector_id,json=collectorId,proto3" json:"collector_id,omitempty"` // whose event first named it; empty if a registrar has added it
+	Retired       bool                   `protobuf:"varint,4,opt,name=retired,proto3" json:"retired,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListedKey) Reset() {
+	*x = ListedKey{}
+	mi := &file_proofline_v1_api_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListedKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListedKey) ProtoMessage() {}
+
+func (x *ListedKey) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_api_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListedKey.ProtoReflect.Descriptor instead.
+func (*ListedKey) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *ListedKey) GetFingerprint() []byte {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return nil
+}
+
+func (x *ListedKey) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ListedKey) GetCollectorId() string {
+	if x != nil {
+		return x.CollectorId
+	}
+	return ""
+}
+
+func (x *ListedKey) GetRetired() bool {
+	if x != nil {
+		return x.Retired
+	}
+	return false
+}
+
 type ListHoldsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
@@ -3334,7 +3644,7 @@ type ListHoldsRequest struct {
 
 func (x *ListHoldsRequest) Reset() {
 	*x = ListHoldsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[46]
+	mi := &file_proofline_v1_api_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3346,7 +3656,7 @@ func (x *ListHoldsRequest) String() string {
 func (*ListHoldsRequest) ProtoMessage() {}
 
 func (x *ListHoldsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[46]
+	mi := &file_proofline_v1_api_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3359,7 +3669,7 @@ func (x *ListHoldsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListHoldsRequest.ProtoReflect.Descriptor instead.
 func (*ListHoldsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{46}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListHoldsRequest) GetTenantId() string {
@@ -3400,7 +3710,7 @@ type ListHoldsResponse struct {
 
 func (x *ListHoldsResponse) Reset() {
 	*x = ListHoldsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[47]
+	mi := &file_proofline_v1_api_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3412,7 +3722,7 @@ func (x *ListHoldsResponse) String() string {
 func (*ListHoldsResponse) ProtoMessage() {}
 
 func (x *ListHoldsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[47]
+	mi := &file_proofline_v1_api_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3425,7 +3735,7 @@ func (x *ListHoldsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListHoldsResponse.ProtoReflect.Descriptor instead.
 func (*ListHoldsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{47}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListHoldsResponse) GetHolds() []*HoldSummary {
@@ -3457,7 +3767,7 @@ type HoldSummary struct {
 
 func (x *HoldSummary) Reset() {
 	*x = HoldSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[48]
+	mi := &file_proofline_v1_api_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3469,7 +3779,7 @@ func (x *HoldSummary) String() string {
 func (*HoldSummary) ProtoMessage() {}
 
 func (x *HoldSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[48]
+	mi := &file_proofline_v1_api_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3482,7 +3792,7 @@ func (x *HoldSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSummary.ProtoReflect.Descriptor instead.
 func (*HoldSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{48}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *HoldSummary) GetHoldId() uint64 {
@@ -3545,7 +3855,7 @@ type ListPurposesRequest struct {
 
 func (x *ListPurposesRequest) Reset() {
 	*x = ListPurposesRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[49]
+	mi := &file_proofline_v1_api_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3557,7 +3867,7 @@ func (x *ListPurposesRequest) String() string {
 func (*ListPurposesRequest) ProtoMessage() {}
 
 func (x *ListPurposesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[49]
+	mi := &file_proofline_v1_api_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3570,7 +3880,7 @@ func (x *ListPurposesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPurposesRequest.ProtoReflect.Descriptor instead.
 func (*ListPurposesRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{49}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListPurposesRequest) GetTenantId() string {
@@ -3604,7 +3914,7 @@ type ListPurposesResponse struct {
 
 func (x *ListPurposesResponse) Reset() {
 	*x = ListPurposesResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[50]
+	mi := &file_proofline_v1_api_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3616,7 +3926,7 @@ func (x *ListPurposesResponse) String() string {
 func (*ListPurposesResponse) ProtoMessage() {}
 
 func (x *ListPurposesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[50]
+	mi := &file_proofline_v1_api_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3629,7 +3939,7 @@ func (x *ListPurposesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPurposesResponse.ProtoReflect.Descriptor instead.
 func (*ListPurposesResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{50}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListPurposesResponse) GetPurposes() []*DeclarePurpose {
@@ -3657,7 +3967,7 @@ type ListServersRequest struct {
 
 func (x *ListServersRequest) Reset() {
 	*x = ListServersRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[51]
+	mi := &file_proofline_v1_api_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3669,7 +3979,7 @@ func (x *ListServersRequest) String() string {
 func (*ListServersRequest) ProtoMessage() {}
 
 func (x *ListServersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[51]
+	mi := &file_proofline_v1_api_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3682,7 +3992,7 @@ func (x *ListServersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListServersRequest.ProtoReflect.Descriptor instead.
 func (*ListServersRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{51}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListServersRequest) GetTenantId() string {
@@ -3716,7 +4026,7 @@ type ListServersResponse struct {
 
 func (x *ListServersResponse) Reset() {
 	*x = ListServersResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[52]
+	mi := &file_proofline_v1_api_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3728,7 +4038,7 @@ func (x *ListServersResponse) String() string {
 func (*ListServersResponse) ProtoMessage() {}
 
 func (x *ListServersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[52]
+	mi := &file_proofline_v1_api_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3741,7 +4051,7 @@ func (x *ListServersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListServersResponse.ProtoReflect.Descriptor instead.
 func (*ListServersResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{52}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListServersResponse) GetServers() []*ServerSummary {
@@ -3769,7 +4079,7 @@ type ServerSummary struct {
 
 func (x *ServerSummary) Reset() {
 	*x = ServerSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[53]
+	mi := &file_proofline_v1_api_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3781,7 +4091,7 @@ func (x *ServerSummary) String() string {
 func (*ServerSummary) ProtoMessage() {}
 
 func (x *ServerSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[53]
+	mi := &file_proofline_v1_api_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3794,7 +4104,7 @@ func (x *ServerSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerSummary.ProtoReflect.Descriptor instead.
 func (*ServerSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{53}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ServerSummary) GetServerId() string {
@@ -3829,7 +4139,7 @@ type ListToolsRequest struct {
 
 func (x *ListToolsRequest) Reset() {
 	*x = ListToolsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[54]
+	mi := &file_proofline_v1_api_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3841,7 +4151,7 @@ func (x *ListToolsRequest) String() string {
 func (*ListToolsRequest) ProtoMessage() {}
 
 func (x *ListToolsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[54]
+	mi := &file_proofline_v1_api_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3854,7 +4164,7 @@ func (x *ListToolsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListToolsRequest.ProtoReflect.Descriptor instead.
 func (*ListToolsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{54}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ListToolsRequest) GetTenantId() string {
@@ -3888,7 +4198,7 @@ type ListToolsResponse struct {
 
 func (x *ListToolsResponse) Reset() {
 	*x = ListToolsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[55]
+	mi := &file_proofline_v1_api_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3900,7 +4210,7 @@ func (x *ListToolsResponse) String() string {
 func (*ListToolsResponse) ProtoMessage() {}
 
 func (x *ListToolsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[55]
+	mi := &file_proofline_v1_api_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3913,7 +4223,7 @@ func (x *ListToolsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListToolsResponse.ProtoReflect.Descriptor instead.
 func (*ListToolsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{55}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListToolsResponse) GetTools() []*ToolSummary {
@@ -3946,7 +4256,7 @@ type ToolSummary struct {
 
 func (x *ToolSummary) Reset() {
 	*x = ToolSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[56]
+	mi := &file_proofline_v1_api_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3958,7 +4268,7 @@ func (x *ToolSummary) String() string {
 func (*ToolSummary) ProtoMessage() {}
 
 func (x *ToolSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[56]
+	mi := &file_proofline_v1_api_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3971,7 +4281,7 @@ func (x *ToolSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToolSummary.ProtoReflect.Descriptor instead.
 func (*ToolSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{56}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ToolSummary) GetServerId() string {
@@ -4040,7 +4350,7 @@ type GetCollectorHeadRequest struct {
 
 func (x *GetCollectorHeadRequest) Reset() {
 	*x = GetCollectorHeadRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[57]
+	mi := &file_proofline_v1_api_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4052,7 +4362,7 @@ func (x *GetCollectorHeadRequest) String() string {
 func (*GetCollectorHeadRequest) ProtoMessage() {}
 
 func (x *GetCollectorHeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[57]
+	mi := &file_proofline_v1_api_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4065,7 +4375,7 @@ func (x *GetCollectorHeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCollectorHeadRequest.ProtoReflect.Descriptor instead.
 func (*GetCollectorHeadRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{57}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GetCollectorHeadRequest) GetCollectorId() string {
@@ -4091,13 +4401,15 @@ type GetCollectorHeadResponse struct {
 	PayloadBytesUsed    uint64                 `protobuf:"varint,5,opt,name=payload_bytes_used,json=payloadBytesUsed,proto3" json:"payload_bytes_used,omitempty"`             // of its payload quota, in the current hour (UTC)
 	ApplyVersion        uint32                 `protobuf:"varint,6,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`                           // the active one; 0 from nodes before release 0.3.0
 	LastCommittedUnixNs uint64                 `protobuf:"fixed64,7,opt,name=last_committed_unix_ns,json=lastCommittedUnixNs,proto3" json:"last_committed_unix_ns,omitempty"` // of the batch `last`; 0 if the node does not have it
+	PseudonymKeys       *PseudonymKeyList      `protobuf:"bytes,8,opt,name=pseudonym_keys,json=pseudonymKeys,proto3" json:"pseudonym_keys,omitempty"`                         // of its tenant
+	PredatesKeyList     bool                   `protobuf:"varint,9,opt,name=predates_key_list,json=predatesKeyList,proto3" json:"predates_key_list,omitempty"`                // it was first registered before apply version 7, so it may use a key that is not listed yet
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
 
 func (x *GetCollectorHeadResponse) Reset() {
 	*x = GetCollectorHeadResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[58]
+	mi := &file_proofline_v1_api_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4109,7 +4421,7 @@ func (x *GetCollectorHeadResponse) String() string {
 func (*GetCollectorHeadResponse) ProtoMessage() {}
 
 func (x *GetCollectorHeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[58]
+	mi := &file_proofline_v1_api_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4122,7 +4434,7 @@ func (x *GetCollectorHeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCollectorHeadResponse.ProtoReflect.Descriptor instead.
 func (*GetCollectorHeadResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{58}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetCollectorHeadResponse) GetEpoch() uint64 {
@@ -4174,6 +4486,20 @@ func (x *GetCollectorHeadResponse) GetLastCommittedUnixNs() uint64 {
 	return 0
 }
 
+func (x *GetCollectorHeadResponse) GetPseudonymKeys() *PseudonymKeyList {
+	if x != nil {
+		return x.PseudonymKeys
+	}
+	return nil
+}
+
+func (x *GetCollectorHeadResponse) GetPredatesKeyList() bool {
+	if x != nil {
+		return x.PredatesKeyList
+	}
+	return false
+}
+
 type FindEventsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CollectorId   string                 `protobuf:"bytes,1,opt,name=collector_id,json=collectorId,proto3" json:"collector_id,omitempty"`
@@ -4184,7 +4510,7 @@ type FindEventsRequest struct {
 
 func (x *FindEventsRequest) Reset() {
 	*x = FindEventsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[59]
+	mi := &file_proofline_v1_api_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4196,7 +4522,7 @@ func (x *FindEventsRequest) String() string {
 func (*FindEventsRequest) ProtoMessage() {}
 
 func (x *FindEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[59]
+	mi := &file_proofline_v1_api_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4209,7 +4535,7 @@ func (x *FindEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindEventsRequest.ProtoReflect.Descriptor instead.
 func (*FindEventsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{59}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *FindEventsRequest) GetCollectorId() string {
@@ -4236,7 +4562,7 @@ type EventName struct {
 
 func (x *EventName) Reset() {
 	*x = EventName{}
-	mi := &file_proofline_v1_api_proto_msgTypes[60]
+	mi := &file_proofline_v1_api_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4248,7 +4574,7 @@ func (x *EventName) String() string {
 func (*EventName) ProtoMessage() {}
 
 func (x *EventName) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[60]
+	mi := &file_proofline_v1_api_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4261,7 +4587,7 @@ func (x *EventName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventName.ProtoReflect.Descriptor instead.
 func (*EventName) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{60}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *EventName) GetSessionId() string {
@@ -4289,7 +4615,7 @@ type FindEventsResponse struct {
 
 func (x *FindEventsResponse) Reset() {
 	*x = FindEventsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[61]
+	mi := &file_proofline_v1_api_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4301,7 +4627,7 @@ func (x *FindEventsResponse) String() string {
 func (*FindEventsResponse) ProtoMessage() {}
 
 func (x *FindEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[61]
+	mi := &file_proofline_v1_api_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4314,7 +4640,7 @@ func (x *FindEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindEventsResponse.ProtoReflect.Descriptor instead.
 func (*FindEventsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{61}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *FindEventsResponse) GetIndexes() []uint64 {
@@ -4351,7 +4677,7 @@ type GetSessionBindingRequest struct {
 
 func (x *GetSessionBindingRequest) Reset() {
 	*x = GetSessionBindingRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[62]
+	mi := &file_proofline_v1_api_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4363,7 +4689,7 @@ func (x *GetSessionBindingRequest) String() string {
 func (*GetSessionBindingRequest) ProtoMessage() {}
 
 func (x *GetSessionBindingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[62]
+	mi := &file_proofline_v1_api_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4376,7 +4702,7 @@ func (x *GetSessionBindingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionBindingRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionBindingRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{62}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GetSessionBindingRequest) GetCollectorId() string {
@@ -4431,7 +4757,7 @@ type GetSessionBindingResponse struct {
 
 func (x *GetSessionBindingResponse) Reset() {
 	*x = GetSessionBindingResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[63]
+	mi := &file_proofline_v1_api_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4443,7 +4769,7 @@ func (x *GetSessionBindingResponse) String() string {
 func (*GetSessionBindingResponse) ProtoMessage() {}
 
 func (x *GetSessionBindingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[63]
+	mi := &file_proofline_v1_api_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4456,7 +4782,7 @@ func (x *GetSessionBindingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionBindingResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionBindingResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{63}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GetSessionBindingResponse) GetKnown() bool {
@@ -4532,7 +4858,7 @@ type ListErasuresRequest struct {
 
 func (x *ListErasuresRequest) Reset() {
 	*x = ListErasuresRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[64]
+	mi := &file_proofline_v1_api_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4544,7 +4870,7 @@ func (x *ListErasuresRequest) String() string {
 func (*ListErasuresRequest) ProtoMessage() {}
 
 func (x *ListErasuresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[64]
+	mi := &file_proofline_v1_api_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4557,7 +4883,7 @@ func (x *ListErasuresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListErasuresRequest.ProtoReflect.Descriptor instead.
 func (*ListErasuresRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{64}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ListErasuresRequest) GetCollectorId() string {
@@ -4585,7 +4911,7 @@ type ListErasuresResponse struct {
 
 func (x *ListErasuresResponse) Reset() {
 	*x = ListErasuresResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[65]
+	mi := &file_proofline_v1_api_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4597,7 +4923,7 @@ func (x *ListErasuresResponse) String() string {
 func (*ListErasuresResponse) ProtoMessage() {}
 
 func (x *ListErasuresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[65]
+	mi := &file_proofline_v1_api_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4610,7 +4936,7 @@ func (x *ListErasuresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListErasuresResponse.ProtoReflect.Descriptor instead.
 func (*ListErasuresResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{65}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ListErasuresResponse) GetErasures() []*ErasureSummary {
@@ -4638,7 +4964,7 @@ type ErasureSummary struct {
 
 func (x *ErasureSummary) Reset() {
 	*x = ErasureSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[66]
+	mi := &file_proofline_v1_api_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4650,7 +4976,7 @@ func (x *ErasureSummary) String() string {
 func (*ErasureSummary) ProtoMessage() {}
 
 func (x *ErasureSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[66]
+	mi := &file_proofline_v1_api_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4663,7 +4989,7 @@ func (x *ErasureSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasureSummary.ProtoReflect.Descriptor instead.
 func (*ErasureSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{66}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ErasureSummary) GetCommittedUnixNs() uint64 {
@@ -4697,7 +5023,7 @@ type GetCheckpointRequest struct {
 
 func (x *GetCheckpointRequest) Reset() {
 	*x = GetCheckpointRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[67]
+	mi := &file_proofline_v1_api_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4709,7 +5035,7 @@ func (x *GetCheckpointRequest) String() string {
 func (*GetCheckpointRequest) ProtoMessage() {}
 
 func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[67]
+	mi := &file_proofline_v1_api_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4722,7 +5048,7 @@ func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*GetCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{67}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *GetCheckpointRequest) GetCoveringAll() bool {
@@ -4750,7 +5076,7 @@ type GetCheckpointResponse struct {
 
 func (x *GetCheckpointResponse) Reset() {
 	*x = GetCheckpointResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[68]
+	mi := &file_proofline_v1_api_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4762,7 +5088,7 @@ func (x *GetCheckpointResponse) String() string {
 func (*GetCheckpointResponse) ProtoMessage() {}
 
 func (x *GetCheckpointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[68]
+	mi := &file_proofline_v1_api_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4775,7 +5101,7 @@ func (x *GetCheckpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCheckpointResponse.ProtoReflect.Descriptor instead.
 func (*GetCheckpointResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{68}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *GetCheckpointResponse) GetCheckpoint() []byte {
@@ -4810,7 +5136,7 @@ type FormerCheckpoint struct {
 
 func (x *FormerCheckpoint) Reset() {
 	*x = FormerCheckpoint{}
-	mi := &file_proofline_v1_api_proto_msgTypes[69]
+	mi := &file_proofline_v1_api_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4822,7 +5148,7 @@ func (x *FormerCheckpoint) String() string {
 func (*FormerCheckpoint) ProtoMessage() {}
 
 func (x *FormerCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[69]
+	mi := &file_proofline_v1_api_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4835,7 +5161,7 @@ func (x *FormerCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerCheckpoint.ProtoReflect.Descriptor instead.
 func (*FormerCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{69}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FormerCheckpoint) GetCommandIndex() uint64 {
@@ -4860,7 +5186,7 @@ type WatchCheckpointsRequest struct {
 
 func (x *WatchCheckpointsRequest) Reset() {
 	*x = WatchCheckpointsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[70]
+	mi := &file_proofline_v1_api_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4872,7 +5198,7 @@ func (x *WatchCheckpointsRequest) String() string {
 func (*WatchCheckpointsRequest) ProtoMessage() {}
 
 func (x *WatchCheckpointsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[70]
+	mi := &file_proofline_v1_api_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4885,7 +5211,7 @@ func (x *WatchCheckpointsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCheckpointsRequest.ProtoReflect.Descriptor instead.
 func (*WatchCheckpointsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{70}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{74}
 }
 
 type GetEntryRequest struct {
@@ -4897,7 +5223,7 @@ type GetEntryRequest struct {
 
 func (x *GetEntryRequest) Reset() {
 	*x = GetEntryRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[71]
+	mi := &file_proofline_v1_api_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4909,7 +5235,7 @@ func (x *GetEntryRequest) String() string {
 func (*GetEntryRequest) ProtoMessage() {}
 
 func (x *GetEntryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[71]
+	mi := &file_proofline_v1_api_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4922,7 +5248,7 @@ func (x *GetEntryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEntryRequest.ProtoReflect.Descriptor instead.
 func (*GetEntryRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{71}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *GetEntryRequest) GetIndex() uint64 {
@@ -4941,7 +5267,7 @@ type GetEntryResponse struct {
 
 func (x *GetEntryResponse) Reset() {
 	*x = GetEntryResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[72]
+	mi := &file_proofline_v1_api_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4953,7 +5279,7 @@ func (x *GetEntryResponse) String() string {
 func (*GetEntryResponse) ProtoMessage() {}
 
 func (x *GetEntryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[72]
+	mi := &file_proofline_v1_api_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4966,7 +5292,7 @@ func (x *GetEntryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEntryResponse.ProtoReflect.Descriptor instead.
 func (*GetEntryResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{72}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *GetEntryResponse) GetEntry() []byte {
@@ -4987,7 +5313,7 @@ type ReadEntriesRequest struct {
 
 func (x *ReadEntriesRequest) Reset() {
 	*x = ReadEntriesRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[73]
+	mi := &file_proofline_v1_api_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4999,7 +5325,7 @@ func (x *ReadEntriesRequest) String() string {
 func (*ReadEntriesRequest) ProtoMessage() {}
 
 func (x *ReadEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[73]
+	mi := &file_proofline_v1_api_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5012,7 +5338,7 @@ func (x *ReadEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEntriesRequest.ProtoReflect.Descriptor instead.
 func (*ReadEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{73}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ReadEntriesRequest) GetFromIndex() uint64 {
@@ -5046,7 +5372,7 @@ type ReadEntriesResponse struct {
 
 func (x *ReadEntriesResponse) Reset() {
 	*x = ReadEntriesResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[74]
+	mi := &file_proofline_v1_api_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5058,7 +5384,7 @@ func (x *ReadEntriesResponse) String() string {
 func (*ReadEntriesResponse) ProtoMessage() {}
 
 func (x *ReadEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[74]
+	mi := &file_proofline_v1_api_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5071,7 +5397,7 @@ func (x *ReadEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEntriesResponse.ProtoReflect.Descriptor instead.
 func (*ReadEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{74}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ReadEntriesResponse) GetFirstIndex() uint64 {
@@ -5099,7 +5425,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[75]
+	mi := &file_proofline_v1_api_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5111,7 +5437,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[75]
+	mi := &file_proofline_v1_api_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5124,7 +5450,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{75}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ListSessionsRequest) GetTenantId() string {
@@ -5159,7 +5485,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[76]
+	mi := &file_proofline_v1_api_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5171,7 +5497,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[76]
+	mi := &file_proofline_v1_api_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5184,7 +5510,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{76}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*SessionSummary {
@@ -5225,7 +5551,7 @@ type SessionSummary struct {
 
 func (x *SessionSummary) Reset() {
 	*x = SessionSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[77]
+	mi := &file_proofline_v1_api_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5237,7 +5563,7 @@ func (x *SessionSummary) String() string {
 func (*SessionSummary) ProtoMessage() {}
 
 func (x *SessionSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[77]
+	mi := &file_proofline_v1_api_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5250,7 +5576,7 @@ func (x *SessionSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSummary.ProtoReflect.Descriptor instead.
 func (*SessionSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{77}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SessionSummary) GetTenantId() string {
@@ -5328,7 +5654,7 @@ type ListSessionRequest struct {
 
 func (x *ListSessionRequest) Reset() {
 	*x = ListSessionRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[78]
+	mi := &file_proofline_v1_api_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5340,7 +5666,7 @@ func (x *ListSessionRequest) String() string {
 func (*ListSessionRequest) ProtoMessage() {}
 
 func (x *ListSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[78]
+	mi := &file_proofline_v1_api_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5353,7 +5679,7 @@ func (x *ListSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{78}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ListSessionRequest) GetTenantId() string {
@@ -5401,7 +5727,7 @@ type ListSessionResponse struct {
 
 func (x *ListSessionResponse) Reset() {
 	*x = ListSessionResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[79]
+	mi := &file_proofline_v1_api_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5413,7 +5739,7 @@ func (x *ListSessionResponse) String() string {
 func (*ListSessionResponse) ProtoMessage() {}
 
 func (x *ListSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[79]
+	mi := &file_proofline_v1_api_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5426,7 +5752,7 @@ func (x *ListSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{79}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ListSessionResponse) GetSession() *SessionSummary {
@@ -5501,7 +5827,7 @@ type GetInclusionProofRequest struct {
 
 func (x *GetInclusionProofRequest) Reset() {
 	*x = GetInclusionProofRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[80]
+	mi := &file_proofline_v1_api_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5513,7 +5839,7 @@ func (x *GetInclusionProofRequest) String() string {
 func (*GetInclusionProofRequest) ProtoMessage() {}
 
 func (x *GetInclusionProofRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[80]
+	mi := &file_proofline_v1_api_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5526,7 +5852,7 @@ func (x *GetInclusionProofRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetInclusionProofRequest.ProtoReflect.Descriptor instead.
 func (*GetInclusionProofRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{80}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *GetInclusionProofRequest) GetIndex() uint64 {
@@ -5548,7 +5874,7 @@ type GetInclusionProofResponse struct {
 
 func (x *GetInclusionProofResponse) Reset() {
 	*x = GetInclusionProofResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[81]
+	mi := &file_proofline_v1_api_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5560,7 +5886,7 @@ func (x *GetInclusionProofResponse) String() string {
 func (*GetInclusionProofResponse) ProtoMessage() {}
 
 func (x *GetInclusionProofResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[81]
+	mi := &file_proofline_v1_api_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5573,7 +5899,7 @@ func (x *GetInclusionProofResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetInclusionProofResponse.ProtoReflect.Descriptor instead.
 func (*GetInclusionProofResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{81}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *GetInclusionProofResponse) GetIndex() uint64 {
@@ -5615,7 +5941,7 @@ type ProveOwnEntryRequest struct {
 
 func (x *ProveOwnEntryRequest) Reset() {
 	*x = ProveOwnEntryRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[82]
+	mi := &file_proofline_v1_api_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5627,7 +5953,7 @@ func (x *ProveOwnEntryRequest) String() string {
 func (*ProveOwnEntryRequest) ProtoMessage() {}
 
 func (x *ProveOwnEntryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[82]
+	mi := &file_proofline_v1_api_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5640,7 +5966,7 @@ func (x *ProveOwnEntryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveOwnEntryRequest.ProtoReflect.Descriptor instead.
 func (*ProveOwnEntryRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{82}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ProveOwnEntryRequest) GetIndex() uint64 {
@@ -5674,7 +6000,7 @@ type ProveOwnEntryResponse struct {
 
 func (x *ProveOwnEntryResponse) Reset() {
 	*x = ProveOwnEntryResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[83]
+	mi := &file_proofline_v1_api_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5686,7 +6012,7 @@ func (x *ProveOwnEntryResponse) String() string {
 func (*ProveOwnEntryResponse) ProtoMessage() {}
 
 func (x *ProveOwnEntryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[83]
+	mi := &file_proofline_v1_api_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5699,7 +6025,7 @@ func (x *ProveOwnEntryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveOwnEntryResponse.ProtoReflect.Descriptor instead.
 func (*ProveOwnEntryResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{83}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ProveOwnEntryResponse) GetEntry() *ProvenEntry {
@@ -5725,7 +6051,7 @@ type GetReceiptRequest struct {
 
 func (x *GetReceiptRequest) Reset() {
 	*x = GetReceiptRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[84]
+	mi := &file_proofline_v1_api_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5737,7 +6063,7 @@ func (x *GetReceiptRequest) String() string {
 func (*GetReceiptRequest) ProtoMessage() {}
 
 func (x *GetReceiptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[84]
+	mi := &file_proofline_v1_api_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5750,7 +6076,7 @@ func (x *GetReceiptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReceiptRequest.ProtoReflect.Descriptor instead.
 func (*GetReceiptRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{84}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *GetReceiptRequest) GetIndex() uint64 {
@@ -5770,7 +6096,7 @@ type GetReceiptResponse struct {
 
 func (x *GetReceiptResponse) Reset() {
 	*x = GetReceiptResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[85]
+	mi := &file_proofline_v1_api_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5782,7 +6108,7 @@ func (x *GetReceiptResponse) String() string {
 func (*GetReceiptResponse) ProtoMessage() {}
 
 func (x *GetReceiptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[85]
+	mi := &file_proofline_v1_api_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5795,7 +6121,7 @@ func (x *GetReceiptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReceiptResponse.ProtoReflect.Descriptor instead.
 func (*GetReceiptResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{85}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *GetReceiptResponse) GetReceipt() []byte {
@@ -5822,7 +6148,7 @@ type GetConsistencyProofRequest struct {
 
 func (x *GetConsistencyProofRequest) Reset() {
 	*x = GetConsistencyProofRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[86]
+	mi := &file_proofline_v1_api_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5834,7 +6160,7 @@ func (x *GetConsistencyProofRequest) String() string {
 func (*GetConsistencyProofRequest) ProtoMessage() {}
 
 func (x *GetConsistencyProofRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[86]
+	mi := &file_proofline_v1_api_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5847,7 +6173,7 @@ func (x *GetConsistencyProofRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsistencyProofRequest.ProtoReflect.Descriptor instead.
 func (*GetConsistencyProofRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{86}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *GetConsistencyProofRequest) GetFirstSize() uint64 {
@@ -5876,7 +6202,7 @@ type GetConsistencyProofResponse struct {
 
 func (x *GetConsistencyProofResponse) Reset() {
 	*x = GetConsistencyProofResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[87]
+	mi := &file_proofline_v1_api_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5888,7 +6214,7 @@ func (x *GetConsistencyProofResponse) String() string {
 func (*GetConsistencyProofResponse) ProtoMessage() {}
 
 func (x *GetConsistencyProofResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[87]
+	mi := &file_proofline_v1_api_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5901,7 +6227,7 @@ func (x *GetConsistencyProofResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsistencyProofResponse.ProtoReflect.Descriptor instead.
 func (*GetConsistencyProofResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{87}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetConsistencyProofResponse) GetPath() [][]byte {
@@ -5943,7 +6269,7 @@ type GetSessionProofRequest struct {
 
 func (x *GetSessionProofRequest) Reset() {
 	*x = GetSessionProofRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[88]
+	mi := &file_proofline_v1_api_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5955,7 +6281,7 @@ func (x *GetSessionProofRequest) String() string {
 func (*GetSessionProofRequest) ProtoMessage() {}
 
 func (x *GetSessionProofRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[88]
+	mi := &file_proofline_v1_api_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5968,7 +6294,7 @@ func (x *GetSessionProofRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionProofRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionProofRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{88}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GetSessionProofRequest) GetTenantId() string {
@@ -6001,7 +6327,7 @@ type GetSessionProofResponse struct {
 
 func (x *GetSessionProofResponse) Reset() {
 	*x = GetSessionProofResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[89]
+	mi := &file_proofline_v1_api_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6013,7 +6339,7 @@ func (x *GetSessionProofResponse) String() string {
 func (*GetSessionProofResponse) ProtoMessage() {}
 
 func (x *GetSessionProofResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[89]
+	mi := &file_proofline_v1_api_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6026,7 +6352,7 @@ func (x *GetSessionProofResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionProofResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionProofResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{89}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *GetSessionProofResponse) GetProof() *SessionProof {
@@ -6048,7 +6374,7 @@ type TraceLineageRequest struct {
 
 func (x *TraceLineageRequest) Reset() {
 	*x = TraceLineageRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[90]
+	mi := &file_proofline_v1_api_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6060,7 +6386,7 @@ func (x *TraceLineageRequest) String() string {
 func (*TraceLineageRequest) ProtoMessage() {}
 
 func (x *TraceLineageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[90]
+	mi := &file_proofline_v1_api_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6073,7 +6399,7 @@ func (x *TraceLineageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceLineageRequest.ProtoReflect.Descriptor instead.
 func (*TraceLineageRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{90}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *TraceLineageRequest) GetQuestion() *LineageQuestion {
@@ -6115,7 +6441,7 @@ type GetRegistrationsRequest struct {
 
 func (x *GetRegistrationsRequest) Reset() {
 	*x = GetRegistrationsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[91]
+	mi := &file_proofline_v1_api_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6127,7 +6453,7 @@ func (x *GetRegistrationsRequest) String() string {
 func (*GetRegistrationsRequest) ProtoMessage() {}
 
 func (x *GetRegistrationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[91]
+	mi := &file_proofline_v1_api_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6140,7 +6466,7 @@ func (x *GetRegistrationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegistrationsRequest.ProtoReflect.Descriptor instead.
 func (*GetRegistrationsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{91}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *GetRegistrationsRequest) GetCollectorId() string {
@@ -6174,7 +6500,7 @@ type GetRegistrationsResponse struct {
 
 func (x *GetRegistrationsResponse) Reset() {
 	*x = GetRegistrationsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[92]
+	mi := &file_proofline_v1_api_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6186,7 +6512,7 @@ func (x *GetRegistrationsResponse) String() string {
 func (*GetRegistrationsResponse) ProtoMessage() {}
 
 func (x *GetRegistrationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[92]
+	mi := &file_proofline_v1_api_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6199,7 +6525,7 @@ func (x *GetRegistrationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegistrationsResponse.ProtoReflect.Descriptor instead.
 func (*GetRegistrationsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{92}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *GetRegistrationsResponse) GetRegistrations() []*ProvenEntry {
@@ -6225,7 +6551,7 @@ type SubmitCommandRequest struct {
 
 func (x *SubmitCommandRequest) Reset() {
 	*x = SubmitCommandRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[93]
+	mi := &file_proofline_v1_api_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6237,7 +6563,7 @@ func (x *SubmitCommandRequest) String() string {
 func (*SubmitCommandRequest) ProtoMessage() {}
 
 func (x *SubmitCommandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[93]
+	mi := &file_proofline_v1_api_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6250,7 +6576,7 @@ func (x *SubmitCommandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitCommandRequest.ProtoReflect.Descriptor instead.
 func (*SubmitCommandRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{93}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SubmitCommandRequest) GetCommand() *SignedCommand {
@@ -6270,7 +6596,7 @@ type SubmitCommandResponse struct {
 
 func (x *SubmitCommandResponse) Reset() {
 	*x = SubmitCommandResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[94]
+	mi := &file_proofline_v1_api_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6282,7 +6608,7 @@ func (x *SubmitCommandResponse) String() string {
 func (*SubmitCommandResponse) ProtoMessage() {}
 
 func (x *SubmitCommandResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[94]
+	mi := &file_proofline_v1_api_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6295,7 +6621,7 @@ func (x *SubmitCommandResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitCommandResponse.ProtoReflect.Descriptor instead.
 func (*SubmitCommandResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{94}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *SubmitCommandResponse) GetIndex() uint64 {
@@ -6325,7 +6651,7 @@ type ListAgentsRequest struct {
 
 func (x *ListAgentsRequest) Reset() {
 	*x = ListAgentsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[95]
+	mi := &file_proofline_v1_api_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6337,7 +6663,7 @@ func (x *ListAgentsRequest) String() string {
 func (*ListAgentsRequest) ProtoMessage() {}
 
 func (x *ListAgentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[95]
+	mi := &file_proofline_v1_api_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6350,7 +6676,7 @@ func (x *ListAgentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAgentsRequest.ProtoReflect.Descriptor instead.
 func (*ListAgentsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{95}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ListAgentsRequest) GetTenantId() string {
@@ -6391,7 +6717,7 @@ type ListAgentsResponse struct {
 
 func (x *ListAgentsResponse) Reset() {
 	*x = ListAgentsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[96]
+	mi := &file_proofline_v1_api_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6403,7 +6729,7 @@ func (x *ListAgentsResponse) String() string {
 func (*ListAgentsResponse) ProtoMessage() {}
 
 func (x *ListAgentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[96]
+	mi := &file_proofline_v1_api_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6416,7 +6742,7 @@ func (x *ListAgentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAgentsResponse.ProtoReflect.Descriptor instead.
 func (*ListAgentsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{96}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ListAgentsResponse) GetAgents() []*AgentSummary {
@@ -6450,7 +6776,7 @@ type AgentSummary struct {
 
 func (x *AgentSummary) Reset() {
 	*x = AgentSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[97]
+	mi := &file_proofline_v1_api_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6462,7 +6788,7 @@ func (x *AgentSummary) String() string {
 func (*AgentSummary) ProtoMessage() {}
 
 func (x *AgentSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[97]
+	mi := &file_proofline_v1_api_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6475,7 +6801,7 @@ func (x *AgentSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentSummary.ProtoReflect.Descriptor instead.
 func (*AgentSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{97}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *AgentSummary) GetTenantId() string {
@@ -6552,7 +6878,7 @@ type ListCollectorsRequest struct {
 
 func (x *ListCollectorsRequest) Reset() {
 	*x = ListCollectorsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[98]
+	mi := &file_proofline_v1_api_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6564,7 +6890,7 @@ func (x *ListCollectorsRequest) String() string {
 func (*ListCollectorsRequest) ProtoMessage() {}
 
 func (x *ListCollectorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[98]
+	mi := &file_proofline_v1_api_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6577,7 +6903,7 @@ func (x *ListCollectorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCollectorsRequest.ProtoReflect.Descriptor instead.
 func (*ListCollectorsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{98}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ListCollectorsRequest) GetAfterCollectorId() string {
@@ -6611,7 +6937,7 @@ type ListCollectorsResponse struct {
 
 func (x *ListCollectorsResponse) Reset() {
 	*x = ListCollectorsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[99]
+	mi := &file_proofline_v1_api_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6623,7 +6949,7 @@ func (x *ListCollectorsResponse) String() string {
 func (*ListCollectorsResponse) ProtoMessage() {}
 
 func (x *ListCollectorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[99]
+	mi := &file_proofline_v1_api_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6636,7 +6962,7 @@ func (x *ListCollectorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCollectorsResponse.ProtoReflect.Descriptor instead.
 func (*ListCollectorsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{99}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ListCollectorsResponse) GetCollectors() []*CollectorSummary {
@@ -6658,13 +6984,14 @@ type CollectorSummary struct {
 	Registration   *RegisterCollector     `protobuf:"bytes,1,opt,name=registration,proto3" json:"registration,omitempty"`
 	ValidFromIndex uint64                 `protobuf:"varint,2,opt,name=valid_from_index,json=validFromIndex,proto3" json:"valid_from_index,omitempty"`
 	RevokedAtIndex uint64                 `protobuf:"varint,3,opt,name=revoked_at_index,json=revokedAtIndex,proto3" json:"revoked_at_index,omitempty"` // 0: not revoked
+	PrivacyCheck   bool                   `protobuf:"varint,4,opt,name=privacy_check,json=privacyCheck,proto3" json:"privacy_check,omitempty"`         // the leader checks its events for secrets and e-mail addresses
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CollectorSummary) Reset() {
 	*x = CollectorSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[100]
+	mi := &file_proofline_v1_api_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6676,7 +7003,7 @@ func (x *CollectorSummary) String() string {
 func (*CollectorSummary) ProtoMessage() {}
 
 func (x *CollectorSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[100]
+	mi := &file_proofline_v1_api_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6689,7 +7016,7 @@ func (x *CollectorSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectorSummary.ProtoReflect.Descriptor instead.
 func (*CollectorSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{100}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *CollectorSummary) GetRegistration() *RegisterCollector {
@@ -6713,6 +7040,13 @@ func (x *CollectorSummary) GetRevokedAtIndex() uint64 {
 	return 0
 }
 
+func (x *CollectorSummary) GetPrivacyCheck() bool {
+	if x != nil {
+		return x.PrivacyCheck
+	}
+	return false
+}
+
 type ListOperatorsRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	AfterOperatorId string                 `protobuf:"bytes,1,opt,name=after_operator_id,json=afterOperatorId,proto3" json:"after_operator_id,omitempty"`
@@ -6723,7 +7057,7 @@ type ListOperatorsRequest struct {
 
 func (x *ListOperatorsRequest) Reset() {
 	*x = ListOperatorsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[101]
+	mi := &file_proofline_v1_api_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6735,7 +7069,7 @@ func (x *ListOperatorsRequest) String() string {
 func (*ListOperatorsRequest) ProtoMessage() {}
 
 func (x *ListOperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[101]
+	mi := &file_proofline_v1_api_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6748,7 +7082,7 @@ func (x *ListOperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperatorsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{101}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ListOperatorsRequest) GetAfterOperatorId() string {
@@ -6775,7 +7109,7 @@ type ListOperatorsResponse struct {
 
 func (x *ListOperatorsResponse) Reset() {
 	*x = ListOperatorsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[102]
+	mi := &file_proofline_v1_api_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6787,7 +7121,7 @@ func (x *ListOperatorsResponse) String() string {
 func (*ListOperatorsResponse) ProtoMessage() {}
 
 func (x *ListOperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[102]
+	mi := &file_proofline_v1_api_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6800,7 +7134,7 @@ func (x *ListOperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperatorsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{102}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ListOperatorsResponse) GetOperators() []*OperatorSummary {
@@ -6828,7 +7162,7 @@ type OperatorSummary struct {
 
 func (x *OperatorSummary) Reset() {
 	*x = OperatorSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[103]
+	mi := &file_proofline_v1_api_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6840,7 +7174,7 @@ func (x *OperatorSummary) String() string {
 func (*OperatorSummary) ProtoMessage() {}
 
 func (x *OperatorSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[103]
+	mi := &file_proofline_v1_api_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6853,7 +7187,7 @@ func (x *OperatorSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorSummary.ProtoReflect.Descriptor instead.
 func (*OperatorSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{103}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *OperatorSummary) GetOperator() *OperatorKey {
@@ -6887,7 +7221,7 @@ type ListGrantsRequest struct {
 
 func (x *ListGrantsRequest) Reset() {
 	*x = ListGrantsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[104]
+	mi := &file_proofline_v1_api_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6899,7 +7233,7 @@ func (x *ListGrantsRequest) String() string {
 func (*ListGrantsRequest) ProtoMessage() {}
 
 func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[104]
+	mi := &file_proofline_v1_api_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6912,7 +7246,7 @@ func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ListGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{104}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ListGrantsRequest) GetAfter() []byte {
@@ -6939,7 +7273,7 @@ type ListGrantsResponse struct {
 
 func (x *ListGrantsResponse) Reset() {
 	*x = ListGrantsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[105]
+	mi := &file_proofline_v1_api_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6951,7 +7285,7 @@ func (x *ListGrantsResponse) String() string {
 func (*ListGrantsResponse) ProtoMessage() {}
 
 func (x *ListGrantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[105]
+	mi := &file_proofline_v1_api_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6964,7 +7298,7 @@ func (x *ListGrantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsResponse.ProtoReflect.Descriptor instead.
 func (*ListGrantsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{105}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ListGrantsResponse) GetGrants() []*RoleGrant {
@@ -6989,7 +7323,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[106]
+	mi := &file_proofline_v1_api_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7001,7 +7335,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[106]
+	mi := &file_proofline_v1_api_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7014,7 +7348,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{106}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{110}
 }
 
 type ClusterStatusResponse struct {
@@ -7034,7 +7368,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[107]
+	mi := &file_proofline_v1_api_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7046,7 +7380,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[107]
+	mi := &file_proofline_v1_api_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7059,7 +7393,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{107}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ClusterStatusResponse) GetOrigin() string {
@@ -7147,7 +7481,7 @@ type ClientStatus struct {
 
 func (x *ClientStatus) Reset() {
 	*x = ClientStatus{}
-	mi := &file_proofline_v1_api_proto_msgTypes[108]
+	mi := &file_proofline_v1_api_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7159,7 +7493,7 @@ func (x *ClientStatus) String() string {
 func (*ClientStatus) ProtoMessage() {}
 
 func (x *ClientStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[108]
+	mi := &file_proofline_v1_api_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7172,7 +7506,7 @@ func (x *ClientStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientStatus.ProtoReflect.Descriptor instead.
 func (*ClientStatus) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{108}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ClientStatus) GetSpiffeId() string {
@@ -7268,20 +7602,21 @@ func (x *ClientStatus) GetAtRisk() bool {
 
 // What a cluster can fall back on when a key or a disk is lost.
 type Redundancy struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	Registrars       uint32                 `protobuf:"varint,1,opt,name=registrars,proto3" json:"registrars,omitempty"` // signing keys
-	Responders       uint32                 `protobuf:"varint,2,opt,name=responders,proto3" json:"responders,omitempty"`
-	Administrators   uint32                 `protobuf:"varint,3,opt,name=administrators,proto3" json:"administrators,omitempty"` // certificates that may submit commands for all tenants
-	EndedLogs        []*EndedLogCopies      `protobuf:"bytes,4,rep,name=ended_logs,json=endedLogs,proto3" json:"ended_logs,omitempty"`
-	LastBackupUnixNs uint64                 `protobuf:"fixed64,5,opt,name=last_backup_unix_ns,json=lastBackupUnixNs,proto3" json:"last_backup_unix_ns,omitempty"` // 0: none is known
-	LossReports      uint32                 `protobuf:"varint,6,opt,name=loss_reports,json=lossReports,proto3" json:"loss_reports,omitempty"`                     // one for each collector and log that lost its events
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Registrars        uint32                 `protobuf:"varint,1,opt,name=registrars,proto3" json:"registrars,omitempty"` // signing keys
+	Responders        uint32                 `protobuf:"varint,2,opt,name=responders,proto3" json:"responders,omitempty"`
+	Administrators    uint32                 `protobuf:"varint,3,opt,name=administrators,proto3" json:"administrators,omitempty"` // certificates that may submit commands for all tenants
+	EndedLogs         []*EndedLogCopies      `protobuf:"bytes,4,rep,name=ended_logs,json=endedLogs,proto3" json:"ended_logs,omitempty"`
+	LastBackupUnixNs  uint64                 `protobuf:"fixed64,5,opt,name=last_backup_unix_ns,json=lastBackupUnixNs,proto3" json:"last_backup_unix_ns,omitempty"` // 0: none is known
+	LossReports       uint32                 `protobuf:"varint,6,opt,name=loss_reports,json=lossReports,proto3" json:"loss_reports,omitempty"`                     // one for each collector and log that lost its events
+	LastBackupContent BackupContent          `protobuf:"varint,7,opt,name=last_backup_content,json=lastBackupContent,proto3,enum=proofline.v1.BackupContent" json:"last_backup_content,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Redundancy) Reset() {
 	*x = Redundancy{}
-	mi := &file_proofline_v1_api_proto_msgTypes[109]
+	mi := &file_proofline_v1_api_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7293,7 +7628,7 @@ func (x *Redundancy) String() string {
 func (*Redundancy) ProtoMessage() {}
 
 func (x *Redundancy) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[109]
+	mi := &file_proofline_v1_api_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7306,7 +7641,7 @@ func (x *Redundancy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redundancy.ProtoReflect.Descriptor instead.
 func (*Redundancy) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{109}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Redundancy) GetRegistrars() uint32 {
@@ -7351,6 +7686,13 @@ func (x *Redundancy) GetLossReports() uint32 {
 	return 0
 }
 
+func (x *Redundancy) GetLastBackupContent() BackupContent {
+	if x != nil {
+		return x.LastBackupContent
+	}
+	return BackupContent_BACKUP_CONTENT_UNSPECIFIED
+}
+
 type EndedLogCopies struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Log           uint32                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
@@ -7363,7 +7705,7 @@ type EndedLogCopies struct {
 
 func (x *EndedLogCopies) Reset() {
 	*x = EndedLogCopies{}
-	mi := &file_proofline_v1_api_proto_msgTypes[110]
+	mi := &file_proofline_v1_api_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7375,7 +7717,7 @@ func (x *EndedLogCopies) String() string {
 func (*EndedLogCopies) ProtoMessage() {}
 
 func (x *EndedLogCopies) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[110]
+	mi := &file_proofline_v1_api_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7388,7 +7730,7 @@ func (x *EndedLogCopies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedLogCopies.ProtoReflect.Descriptor instead.
 func (*EndedLogCopies) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{110}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *EndedLogCopies) GetLog() uint32 {
@@ -7430,7 +7772,7 @@ type LogServer struct {
 
 func (x *LogServer) Reset() {
 	*x = LogServer{}
-	mi := &file_proofline_v1_api_proto_msgTypes[111]
+	mi := &file_proofline_v1_api_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7442,7 +7784,7 @@ func (x *LogServer) String() string {
 func (*LogServer) ProtoMessage() {}
 
 func (x *LogServer) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[111]
+	mi := &file_proofline_v1_api_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7455,7 +7797,7 @@ func (x *LogServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogServer.ProtoReflect.Descriptor instead.
 func (*LogServer) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{111}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *LogServer) GetLog() uint32 {
@@ -7489,28 +7831,29 @@ type NodeStatus struct {
 	Version              string                 `protobuf:"bytes,13,opt,name=version,proto3" json:"version,omitempty"`
 	CommitmentSize       uint64                 `protobuf:"varint,14,opt,name=commitment_size,json=commitmentSize,proto3" json:"commitment_size,omitempty"` // size of the latest state commitment that the node has verified
 	Payloads             *PayloadProgress       `protobuf:"bytes,15,opt,name=payloads,proto3" json:"payloads,omitempty"`
-	AnsweredSize         uint64                 `protobuf:"varint,16,opt,name=answered_size,json=answeredSize,proto3" json:"answered_size,omitempty"`                             // number of entries that its key queries cover; 0 while it serves none
-	Commit               string                 `protobuf:"bytes,17,opt,name=commit,proto3" json:"commit,omitempty"`                                                              // source commit of its binary; empty if unknown at build time
-	ApplyVersionKnown    uint32                 `protobuf:"varint,18,opt,name=apply_version_known,json=applyVersionKnown,proto3" json:"apply_version_known,omitempty"`            // the highest that its binary supports; 0: the first release, which supports 1
-	Unreached            []*Unreached           `protobuf:"bytes,19,rep,name=unreached,proto3" json:"unreached,omitempty"`                                                        // members that are unreachable from this node
-	Ending               []*EndingCertificate   `protobuf:"bytes,20,rep,name=ending,proto3" json:"ending,omitempty"`                                                              // certificates that expire within 14 days, the earliest 64
-	EndedLogs            []uint32               `protobuf:"varint,21,rep,packed,name=ended_logs,json=endedLogs,proto3" json:"ended_logs,omitempty"`                               // ended logs that it stores and serves
-	AppliedLogIndexExact bool                   `protobuf:"varint,22,opt,name=applied_log_index_exact,json=appliedLogIndexExact,proto3" json:"applied_log_index_exact,omitempty"` // size, root and digest are those at `applied_log_index`; otherwise it was read a moment apart
-	Diverged             []*Divergence          `protobuf:"bytes,23,rep,name=diverged,proto3" json:"diverged,omitempty"`                                                          // members whose state differs from its own
-	MovedLogs            []uint32               `protobuf:"varint,24,rep,packed,name=moved_logs,json=movedLogs,proto3" json:"moved_logs,omitempty"`                               // ended logs that it once stored, and that an operator has removed
-	LastBackupUnixNs     uint64                 `protobuf:"fixed64,25,opt,name=last_backup_unix_ns,json=lastBackupUnixNs,proto3" json:"last_backup_unix_ns,omitempty"`            // 0: it knows of none
-	Problems             []*HealthProblem       `protobuf:"bytes,26,rep,name=problems,proto3" json:"problems,omitempty"`                                                          // what the node finds wrong; releases up to 0.3.0 report none
-	RetentionUnixNs      uint64                 `protobuf:"fixed64,27,opt,name=retention_unix_ns,json=retentionUnixNs,proto3" json:"retention_unix_ns,omitempty"`                 // the time up to which it lets payloads expire; 0: none yet
-	UncheckedEntries     uint64                 `protobuf:"varint,28,opt,name=unchecked_entries,json=uncheckedEntries,proto3" json:"unchecked_entries,omitempty"`                 // entries from a snapshot whose signatures it has yet to check; releases up to 0.3.0 report 0
-	Backups              []*BackupRecord        `protobuf:"bytes,29,rep,name=backups,proto3" json:"backups,omitempty"`                                                            // the 16 that reach furthest; releases up to 0.4.0 report none
-	SharedLogs           []uint32               `protobuf:"varint,30,rep,packed,name=shared_logs,json=sharedLogs,proto3" json:"shared_logs,omitempty"`                            // those of `ended_logs` that it serves from the shared directory, and has no copy of
+	AnsweredSize         uint64                 `protobuf:"varint,16,opt,name=answered_size,json=answeredSize,proto3" json:"answered_size,omitempty"`                                                  // number of entries that its key queries cover; 0 while it serves none
+	Commit               string                 `protobuf:"bytes,17,opt,name=commit,proto3" json:"commit,omitempty"`                                                                                   // source commit of its binary; empty if unknown at build time
+	ApplyVersionKnown    uint32                 `protobuf:"varint,18,opt,name=apply_version_known,json=applyVersionKnown,proto3" json:"apply_version_known,omitempty"`                                 // the highest that its binary supports; 0: the first release, which supports 1
+	Unreached            []*Unreached           `protobuf:"bytes,19,rep,name=unreached,proto3" json:"unreached,omitempty"`                                                                             // members that are unreachable from this node
+	Ending               []*EndingCertificate   `protobuf:"bytes,20,rep,name=ending,proto3" json:"ending,omitempty"`                                                                                   // certificates that expire within 14 days, the earliest 64
+	EndedLogs            []uint32               `protobuf:"varint,21,rep,packed,name=ended_logs,json=endedLogs,proto3" json:"ended_logs,omitempty"`                                                    // ended logs that it stores and serves
+	AppliedLogIndexExact bool                   `protobuf:"varint,22,opt,name=applied_log_index_exact,json=appliedLogIndexExact,proto3" json:"applied_log_index_exact,omitempty"`                      // size, root and digest are those at `applied_log_index`; otherwise it was read a moment apart
+	Diverged             []*Divergence          `protobuf:"bytes,23,rep,name=diverged,proto3" json:"diverged,omitempty"`                                                                               // members whose state differs from its own
+	MovedLogs            []uint32               `protobuf:"varint,24,rep,packed,name=moved_logs,json=movedLogs,proto3" json:"moved_logs,omitempty"`                                                    // ended logs that it once stored, and that an operator has removed
+	LastBackupUnixNs     uint64                 `protobuf:"fixed64,25,opt,name=last_backup_unix_ns,json=lastBackupUnixNs,proto3" json:"last_backup_unix_ns,omitempty"`                                 // 0: it knows of none
+	Problems             []*HealthProblem       `protobuf:"bytes,26,rep,name=problems,proto3" json:"problems,omitempty"`                                                                               // what the node finds wrong; releases up to 0.3.0 report none
+	RetentionUnixNs      uint64                 `protobuf:"fixed64,27,opt,name=retention_unix_ns,json=retentionUnixNs,proto3" json:"retention_unix_ns,omitempty"`                                      // the time up to which it lets payloads expire; 0: none yet
+	UncheckedEntries     uint64                 `protobuf:"varint,28,opt,name=unchecked_entries,json=uncheckedEntries,proto3" json:"unchecked_entries,omitempty"`                                      // entries from a snapshot whose signatures it has yet to check; releases up to 0.3.0 report 0
+	Backups              []*BackupRecord        `protobuf:"bytes,29,rep,name=backups,proto3" json:"backups,omitempty"`                                                                                 // the 16 that reach furthest; releases up to 0.4.0 report none
+	SharedLogs           []uint32               `protobuf:"varint,30,rep,packed,name=shared_logs,json=sharedLogs,proto3" json:"shared_logs,omitempty"`                                                 // those of `ended_logs` that it serves from the shared directory, and has no copy of
+	LastBackupContent    BackupContent          `protobuf:"varint,31,opt,name=last_backup_content,json=lastBackupContent,proto3,enum=proofline.v1.BackupContent" json:"last_backup_content,omitempty"` // of the backup at `last_backup_unix_ns`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_proofline_v1_api_proto_msgTypes[112]
+	mi := &file_proofline_v1_api_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7522,7 +7865,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[112]
+	mi := &file_proofline_v1_api_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7535,7 +7878,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{112}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *NodeStatus) GetNodeId() uint64 {
@@ -7748,6 +8091,13 @@ func (x *NodeStatus) GetSharedLogs() []uint32 {
 	return nil
 }
 
+func (x *NodeStatus) GetLastBackupContent() BackupContent {
+	if x != nil {
+		return x.LastBackupContent
+	}
+	return BackupContent_BACKUP_CONTENT_UNSPECIFIED
+}
+
 // How far the finished runs of one backup have reached.
 type BackupRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7760,7 +8110,7 @@ type BackupRecord struct {
 
 func (x *BackupRecord) Reset() {
 	*x = BackupRecord{}
-	mi := &file_proofline_v1_api_proto_msgTypes[113]
+	mi := &file_proofline_v1_api_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7772,7 +8122,7 @@ func (x *BackupRecord) String() string {
 func (*BackupRecord) ProtoMessage() {}
 
 func (x *BackupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[113]
+	mi := &file_proofline_v1_api_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7785,7 +8135,7 @@ func (x *BackupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecord.ProtoReflect.Descriptor instead.
 func (*BackupRecord) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{113}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *BackupRecord) GetBackupId() uint64 {
@@ -7821,7 +8171,7 @@ type HealthProblem struct {
 
 func (x *HealthProblem) Reset() {
 	*x = HealthProblem{}
-	mi := &file_proofline_v1_api_proto_msgTypes[114]
+	mi := &file_proofline_v1_api_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7833,7 +8183,7 @@ func (x *HealthProblem) String() string {
 func (*HealthProblem) ProtoMessage() {}
 
 func (x *HealthProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[114]
+	mi := &file_proofline_v1_api_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7846,7 +8196,7 @@ func (x *HealthProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthProblem.ProtoReflect.Descriptor instead.
 func (*HealthProblem) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{114}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *HealthProblem) GetKind() string {
@@ -7881,7 +8231,7 @@ type Divergence struct {
 
 func (x *Divergence) Reset() {
 	*x = Divergence{}
-	mi := &file_proofline_v1_api_proto_msgTypes[115]
+	mi := &file_proofline_v1_api_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7893,7 +8243,7 @@ func (x *Divergence) String() string {
 func (*Divergence) ProtoMessage() {}
 
 func (x *Divergence) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[115]
+	mi := &file_proofline_v1_api_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7906,7 +8256,7 @@ func (x *Divergence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Divergence.ProtoReflect.Descriptor instead.
 func (*Divergence) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{115}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Divergence) GetNodeId() uint64 {
@@ -7935,7 +8285,7 @@ type EndingCertificate struct {
 
 func (x *EndingCertificate) Reset() {
 	*x = EndingCertificate{}
-	mi := &file_proofline_v1_api_proto_msgTypes[116]
+	mi := &file_proofline_v1_api_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7947,7 +8297,7 @@ func (x *EndingCertificate) String() string {
 func (*EndingCertificate) ProtoMessage() {}
 
 func (x *EndingCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[116]
+	mi := &file_proofline_v1_api_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7960,7 +8310,7 @@ func (x *EndingCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndingCertificate.ProtoReflect.Descriptor instead.
 func (*EndingCertificate) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{116}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *EndingCertificate) GetWhat() string {
@@ -7995,7 +8345,7 @@ type Unreached struct {
 
 func (x *Unreached) Reset() {
 	*x = Unreached{}
-	mi := &file_proofline_v1_api_proto_msgTypes[117]
+	mi := &file_proofline_v1_api_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8007,7 +8357,7 @@ func (x *Unreached) String() string {
 func (*Unreached) ProtoMessage() {}
 
 func (x *Unreached) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[117]
+	mi := &file_proofline_v1_api_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8020,7 +8370,7 @@ func (x *Unreached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unreached.ProtoReflect.Descriptor instead.
 func (*Unreached) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{117}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Unreached) GetNodeId() uint64 {
@@ -8050,7 +8400,7 @@ type PayloadProgress struct {
 
 func (x *PayloadProgress) Reset() {
 	*x = PayloadProgress{}
-	mi := &file_proofline_v1_api_proto_msgTypes[118]
+	mi := &file_proofline_v1_api_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8062,7 +8412,7 @@ func (x *PayloadProgress) String() string {
 func (*PayloadProgress) ProtoMessage() {}
 
 func (x *PayloadProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[118]
+	mi := &file_proofline_v1_api_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8075,7 +8425,7 @@ func (x *PayloadProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadProgress.ProtoReflect.Descriptor instead.
 func (*PayloadProgress) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{118}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *PayloadProgress) GetIncarnation() []byte {
@@ -8110,7 +8460,7 @@ type PayloadReached struct {
 
 func (x *PayloadReached) Reset() {
 	*x = PayloadReached{}
-	mi := &file_proofline_v1_api_proto_msgTypes[119]
+	mi := &file_proofline_v1_api_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8122,7 +8472,7 @@ func (x *PayloadReached) String() string {
 func (*PayloadReached) ProtoMessage() {}
 
 func (x *PayloadReached) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[119]
+	mi := &file_proofline_v1_api_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8135,7 +8485,7 @@ func (x *PayloadReached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadReached.ProtoReflect.Descriptor instead.
 func (*PayloadReached) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{119}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *PayloadReached) GetNodeId() uint64 {
@@ -8171,7 +8521,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[120]
+	mi := &file_proofline_v1_api_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8183,7 +8533,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[120]
+	mi := &file_proofline_v1_api_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8196,7 +8546,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{120}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ChangeMembershipRequest) GetAdd() []*Member {
@@ -8239,7 +8589,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_proofline_v1_api_proto_msgTypes[121]
+	mi := &file_proofline_v1_api_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8251,7 +8601,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[121]
+	mi := &file_proofline_v1_api_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8264,7 +8614,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{121}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Member) GetNodeId() uint64 {
@@ -8304,7 +8654,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[122]
+	mi := &file_proofline_v1_api_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8316,7 +8666,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[122]
+	mi := &file_proofline_v1_api_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8329,7 +8679,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{122}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ChangeMembershipResponse) GetVoters() []uint64 {
@@ -8348,7 +8698,7 @@ type PutCertificatesRequest struct {
 
 func (x *PutCertificatesRequest) Reset() {
 	*x = PutCertificatesRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[123]
+	mi := &file_proofline_v1_api_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8360,7 +8710,7 @@ func (x *PutCertificatesRequest) String() string {
 func (*PutCertificatesRequest) ProtoMessage() {}
 
 func (x *PutCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[123]
+	mi := &file_proofline_v1_api_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8373,7 +8723,7 @@ func (x *PutCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*PutCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{123}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *PutCertificatesRequest) GetCertificates() [][]byte {
@@ -8393,7 +8743,7 @@ type PutCertificatesResponse struct {
 
 func (x *PutCertificatesResponse) Reset() {
 	*x = PutCertificatesResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[124]
+	mi := &file_proofline_v1_api_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8405,7 +8755,7 @@ func (x *PutCertificatesResponse) String() string {
 func (*PutCertificatesResponse) ProtoMessage() {}
 
 func (x *PutCertificatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[124]
+	mi := &file_proofline_v1_api_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8418,7 +8768,7 @@ func (x *PutCertificatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutCertificatesResponse.ProtoReflect.Descriptor instead.
 func (*PutCertificatesResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{124}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *PutCertificatesResponse) GetTaken() uint32 {
@@ -8444,7 +8794,7 @@ type GetCertificatesRequest struct {
 
 func (x *GetCertificatesRequest) Reset() {
 	*x = GetCertificatesRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[125]
+	mi := &file_proofline_v1_api_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8456,7 +8806,7 @@ func (x *GetCertificatesRequest) String() string {
 func (*GetCertificatesRequest) ProtoMessage() {}
 
 func (x *GetCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[125]
+	mi := &file_proofline_v1_api_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8469,7 +8819,7 @@ func (x *GetCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*GetCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{125}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *GetCertificatesRequest) GetPublicKeys() [][]byte {
@@ -8488,7 +8838,7 @@ type GetCertificatesResponse struct {
 
 func (x *GetCertificatesResponse) Reset() {
 	*x = GetCertificatesResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[126]
+	mi := &file_proofline_v1_api_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8500,7 +8850,7 @@ func (x *GetCertificatesResponse) String() string {
 func (*GetCertificatesResponse) ProtoMessage() {}
 
 func (x *GetCertificatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[126]
+	mi := &file_proofline_v1_api_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8513,7 +8863,7 @@ func (x *GetCertificatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCertificatesResponse.ProtoReflect.Descriptor instead.
 func (*GetCertificatesResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{126}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *GetCertificatesResponse) GetCertificates() []*Certificate {
@@ -8535,7 +8885,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_proofline_v1_api_proto_msgTypes[127]
+	mi := &file_proofline_v1_api_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8547,7 +8897,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[127]
+	mi := &file_proofline_v1_api_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8560,7 +8910,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{127}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *Certificate) GetPublicKeySha256() []byte {
@@ -8603,7 +8953,7 @@ type ListContainmentsRequest struct {
 
 func (x *ListContainmentsRequest) Reset() {
 	*x = ListContainmentsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[128]
+	mi := &file_proofline_v1_api_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8615,7 +8965,7 @@ func (x *ListContainmentsRequest) String() string {
 func (*ListContainmentsRequest) ProtoMessage() {}
 
 func (x *ListContainmentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[128]
+	mi := &file_proofline_v1_api_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8628,7 +8978,7 @@ func (x *ListContainmentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContainmentsRequest.ProtoReflect.Descriptor instead.
 func (*ListContainmentsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{128}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ListContainmentsRequest) GetTenantId() string {
@@ -8669,7 +9019,7 @@ type ListContainmentsResponse struct {
 
 func (x *ListContainmentsResponse) Reset() {
 	*x = ListContainmentsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[129]
+	mi := &file_proofline_v1_api_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8681,7 +9031,7 @@ func (x *ListContainmentsResponse) String() string {
 func (*ListContainmentsResponse) ProtoMessage() {}
 
 func (x *ListContainmentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[129]
+	mi := &file_proofline_v1_api_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8694,7 +9044,7 @@ func (x *ListContainmentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContainmentsResponse.ProtoReflect.Descriptor instead.
 func (*ListContainmentsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{129}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ListContainmentsResponse) GetContainments() []*ContainmentSummary {
@@ -8731,7 +9081,7 @@ type ContainmentSummary struct {
 
 func (x *ContainmentSummary) Reset() {
 	*x = ContainmentSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[130]
+	mi := &file_proofline_v1_api_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8743,7 +9093,7 @@ func (x *ContainmentSummary) String() string {
 func (*ContainmentSummary) ProtoMessage() {}
 
 func (x *ContainmentSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[130]
+	mi := &file_proofline_v1_api_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8756,7 +9106,7 @@ func (x *ContainmentSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContainmentSummary.ProtoReflect.Descriptor instead.
 func (*ContainmentSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{130}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ContainmentSummary) GetContainmentId() uint64 {
@@ -8854,7 +9204,7 @@ type GetContainmentStatusRequest struct {
 
 func (x *GetContainmentStatusRequest) Reset() {
 	*x = GetContainmentStatusRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[131]
+	mi := &file_proofline_v1_api_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8866,7 +9216,7 @@ func (x *GetContainmentStatusRequest) String() string {
 func (*GetContainmentStatusRequest) ProtoMessage() {}
 
 func (x *GetContainmentStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[131]
+	mi := &file_proofline_v1_api_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8879,7 +9229,7 @@ func (x *GetContainmentStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetContainmentStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetContainmentStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{131}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *GetContainmentStatusRequest) GetTenantId() string {
@@ -8912,7 +9262,7 @@ type GetContainmentStatusResponse struct {
 
 func (x *GetContainmentStatusResponse) Reset() {
 	*x = GetContainmentStatusResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[132]
+	mi := &file_proofline_v1_api_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8924,7 +9274,7 @@ func (x *GetContainmentStatusResponse) String() string {
 func (*GetContainmentStatusResponse) ProtoMessage() {}
 
 func (x *GetContainmentStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[132]
+	mi := &file_proofline_v1_api_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8937,7 +9287,7 @@ func (x *GetContainmentStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetContainmentStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetContainmentStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{132}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *GetContainmentStatusResponse) GetStatuses() []*ContainmentStatus {
@@ -8960,7 +9310,7 @@ type ContainmentStatus struct {
 
 func (x *ContainmentStatus) Reset() {
 	*x = ContainmentStatus{}
-	mi := &file_proofline_v1_api_proto_msgTypes[133]
+	mi := &file_proofline_v1_api_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8972,7 +9322,7 @@ func (x *ContainmentStatus) String() string {
 func (*ContainmentStatus) ProtoMessage() {}
 
 func (x *ContainmentStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[133]
+	mi := &file_proofline_v1_api_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8985,7 +9335,7 @@ func (x *ContainmentStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContainmentStatus.ProtoReflect.Descriptor instead.
 func (*ContainmentStatus) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{133}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *ContainmentStatus) GetContainments() []*CoveringContainment {
@@ -9026,7 +9376,7 @@ type CoveringContainment struct {
 
 func (x *CoveringContainment) Reset() {
 	*x = CoveringContainment{}
-	mi := &file_proofline_v1_api_proto_msgTypes[134]
+	mi := &file_proofline_v1_api_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9038,7 +9388,7 @@ func (x *CoveringContainment) String() string {
 func (*CoveringContainment) ProtoMessage() {}
 
 func (x *CoveringContainment) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[134]
+	mi := &file_proofline_v1_api_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9051,7 +9401,7 @@ func (x *CoveringContainment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoveringContainment.ProtoReflect.Descriptor instead.
 func (*CoveringContainment) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{134}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *CoveringContainment) GetContainmentId() uint64 {
@@ -9078,7 +9428,7 @@ type WatchContainmentRequest struct {
 
 func (x *WatchContainmentRequest) Reset() {
 	*x = WatchContainmentRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[135]
+	mi := &file_proofline_v1_api_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9090,7 +9440,7 @@ func (x *WatchContainmentRequest) String() string {
 func (*WatchContainmentRequest) ProtoMessage() {}
 
 func (x *WatchContainmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[135]
+	mi := &file_proofline_v1_api_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9103,7 +9453,7 @@ func (x *WatchContainmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchContainmentRequest.ProtoReflect.Descriptor instead.
 func (*WatchContainmentRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{135}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *WatchContainmentRequest) GetTenantId() string {
@@ -9132,7 +9482,7 @@ type WatchContainmentResponse struct {
 
 func (x *WatchContainmentResponse) Reset() {
 	*x = WatchContainmentResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[136]
+	mi := &file_proofline_v1_api_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9144,7 +9494,7 @@ func (x *WatchContainmentResponse) String() string {
 func (*WatchContainmentResponse) ProtoMessage() {}
 
 func (x *WatchContainmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[136]
+	mi := &file_proofline_v1_api_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9157,7 +9507,7 @@ func (x *WatchContainmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchContainmentResponse.ProtoReflect.Descriptor instead.
 func (*WatchContainmentResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{136}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *WatchContainmentResponse) GetNextIndex() uint64 {
@@ -9199,7 +9549,7 @@ type ListOutletsRequest struct {
 
 func (x *ListOutletsRequest) Reset() {
 	*x = ListOutletsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[137]
+	mi := &file_proofline_v1_api_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9211,7 +9561,7 @@ func (x *ListOutletsRequest) String() string {
 func (*ListOutletsRequest) ProtoMessage() {}
 
 func (x *ListOutletsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[137]
+	mi := &file_proofline_v1_api_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9224,7 +9574,7 @@ func (x *ListOutletsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOutletsRequest.ProtoReflect.Descriptor instead.
 func (*ListOutletsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{137}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ListOutletsRequest) GetTenantId() string {
@@ -9258,7 +9608,7 @@ type ListOutletsResponse struct {
 
 func (x *ListOutletsResponse) Reset() {
 	*x = ListOutletsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[138]
+	mi := &file_proofline_v1_api_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9270,7 +9620,7 @@ func (x *ListOutletsResponse) String() string {
 func (*ListOutletsResponse) ProtoMessage() {}
 
 func (x *ListOutletsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[138]
+	mi := &file_proofline_v1_api_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9283,7 +9633,7 @@ func (x *ListOutletsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOutletsResponse.ProtoReflect.Descriptor instead.
 func (*ListOutletsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{138}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ListOutletsResponse) GetOutlets() []*OutletStatus {
@@ -9317,7 +9667,7 @@ type OutletStatus struct {
 
 func (x *OutletStatus) Reset() {
 	*x = OutletStatus{}
-	mi := &file_proofline_v1_api_proto_msgTypes[139]
+	mi := &file_proofline_v1_api_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9329,7 +9679,7 @@ func (x *OutletStatus) String() string {
 func (*OutletStatus) ProtoMessage() {}
 
 func (x *OutletStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[139]
+	mi := &file_proofline_v1_api_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9342,7 +9692,7 @@ func (x *OutletStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutletStatus.ProtoReflect.Descriptor instead.
 func (*OutletStatus) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{139}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *OutletStatus) GetOutlet() *Outlet {
@@ -9419,7 +9769,7 @@ type OutletReadiness struct {
 
 func (x *OutletReadiness) Reset() {
 	*x = OutletReadiness{}
-	mi := &file_proofline_v1_api_proto_msgTypes[140]
+	mi := &file_proofline_v1_api_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9431,7 +9781,7 @@ func (x *OutletReadiness) String() string {
 func (*OutletReadiness) ProtoMessage() {}
 
 func (x *OutletReadiness) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[140]
+	mi := &file_proofline_v1_api_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9444,7 +9794,7 @@ func (x *OutletReadiness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutletReadiness.ProtoReflect.Descriptor instead.
 func (*OutletReadiness) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{140}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *OutletReadiness) GetNodeId() uint64 {
@@ -9474,7 +9824,7 @@ type ListDeliveriesRequest struct {
 
 func (x *ListDeliveriesRequest) Reset() {
 	*x = ListDeliveriesRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[141]
+	mi := &file_proofline_v1_api_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9486,7 +9836,7 @@ func (x *ListDeliveriesRequest) String() string {
 func (*ListDeliveriesRequest) ProtoMessage() {}
 
 func (x *ListDeliveriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[141]
+	mi := &file_proofline_v1_api_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9499,7 +9849,7 @@ func (x *ListDeliveriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeliveriesRequest.ProtoReflect.Descriptor instead.
 func (*ListDeliveriesRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{141}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ListDeliveriesRequest) GetTenantId() string {
@@ -9548,7 +9898,7 @@ type ListDeliveriesResponse struct {
 
 func (x *ListDeliveriesResponse) Reset() {
 	*x = ListDeliveriesResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[142]
+	mi := &file_proofline_v1_api_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9560,7 +9910,7 @@ func (x *ListDeliveriesResponse) String() string {
 func (*ListDeliveriesResponse) ProtoMessage() {}
 
 func (x *ListDeliveriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[142]
+	mi := &file_proofline_v1_api_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9573,7 +9923,7 @@ func (x *ListDeliveriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeliveriesResponse.ProtoReflect.Descriptor instead.
 func (*ListDeliveriesResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{142}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *ListDeliveriesResponse) GetDeliveries() []*RecordedDelivery {
@@ -9610,7 +9960,7 @@ type RecordedDelivery struct {
 
 func (x *RecordedDelivery) Reset() {
 	*x = RecordedDelivery{}
-	mi := &file_proofline_v1_api_proto_msgTypes[143]
+	mi := &file_proofline_v1_api_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9622,7 +9972,7 @@ func (x *RecordedDelivery) String() string {
 func (*RecordedDelivery) ProtoMessage() {}
 
 func (x *RecordedDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[143]
+	mi := &file_proofline_v1_api_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9635,7 +9985,7 @@ func (x *RecordedDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordedDelivery.ProtoReflect.Descriptor instead.
 func (*RecordedDelivery) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{143}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *RecordedDelivery) GetIndex() uint64 {
@@ -9688,7 +10038,7 @@ type PendingDelivery struct {
 
 func (x *PendingDelivery) Reset() {
 	*x = PendingDelivery{}
-	mi := &file_proofline_v1_api_proto_msgTypes[144]
+	mi := &file_proofline_v1_api_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9700,7 +10050,7 @@ func (x *PendingDelivery) String() string {
 func (*PendingDelivery) ProtoMessage() {}
 
 func (x *PendingDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[144]
+	mi := &file_proofline_v1_api_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9713,7 +10063,7 @@ func (x *PendingDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingDelivery.ProtoReflect.Descriptor instead.
 func (*PendingDelivery) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{144}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *PendingDelivery) GetEntryIndex() uint64 {
@@ -9777,7 +10127,7 @@ type AfterContainmentRequest struct {
 
 func (x *AfterContainmentRequest) Reset() {
 	*x = AfterContainmentRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[145]
+	mi := &file_proofline_v1_api_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9789,7 +10139,7 @@ func (x *AfterContainmentRequest) String() string {
 func (*AfterContainmentRequest) ProtoMessage() {}
 
 func (x *AfterContainmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[145]
+	mi := &file_proofline_v1_api_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9802,7 +10152,7 @@ func (x *AfterContainmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AfterContainmentRequest.ProtoReflect.Descriptor instead.
 func (*AfterContainmentRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{145}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *AfterContainmentRequest) GetTenantId() string {
@@ -9845,7 +10195,7 @@ type AfterContainmentResponse struct {
 
 func (x *AfterContainmentResponse) Reset() {
 	*x = AfterContainmentResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[146]
+	mi := &file_proofline_v1_api_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9857,7 +10207,7 @@ func (x *AfterContainmentResponse) String() string {
 func (*AfterContainmentResponse) ProtoMessage() {}
 
 func (x *AfterContainmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[146]
+	mi := &file_proofline_v1_api_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9870,7 +10220,7 @@ func (x *AfterContainmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AfterContainmentResponse.ProtoReflect.Descriptor instead.
 func (*AfterContainmentResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{146}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *AfterContainmentResponse) GetContainment() *ContainmentSummary {
@@ -9914,7 +10264,7 @@ type AfterEntry struct {
 
 func (x *AfterEntry) Reset() {
 	*x = AfterEntry{}
-	mi := &file_proofline_v1_api_proto_msgTypes[147]
+	mi := &file_proofline_v1_api_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9926,7 +10276,7 @@ func (x *AfterEntry) String() string {
 func (*AfterEntry) ProtoMessage() {}
 
 func (x *AfterEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[147]
+	mi := &file_proofline_v1_api_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9939,7 +10289,7 @@ func (x *AfterEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AfterEntry.ProtoReflect.Descriptor instead.
 func (*AfterEntry) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{147}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *AfterEntry) GetIndex() uint64 {
@@ -9989,7 +10339,7 @@ type DeniedAction struct {
 
 func (x *DeniedAction) Reset() {
 	*x = DeniedAction{}
-	mi := &file_proofline_v1_api_proto_msgTypes[148]
+	mi := &file_proofline_v1_api_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10001,7 +10351,7 @@ func (x *DeniedAction) String() string {
 func (*DeniedAction) ProtoMessage() {}
 
 func (x *DeniedAction) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[148]
+	mi := &file_proofline_v1_api_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10014,7 +10364,7 @@ func (x *DeniedAction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeniedAction.ProtoReflect.Descriptor instead.
 func (*DeniedAction) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{148}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *DeniedAction) GetIntentIndex() uint64 {
@@ -10053,7 +10403,7 @@ type GetCallRequest struct {
 
 func (x *GetCallRequest) Reset() {
 	*x = GetCallRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[149]
+	mi := &file_proofline_v1_api_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10065,7 +10415,7 @@ func (x *GetCallRequest) String() string {
 func (*GetCallRequest) ProtoMessage() {}
 
 func (x *GetCallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[149]
+	mi := &file_proofline_v1_api_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10078,7 +10428,7 @@ func (x *GetCallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCallRequest.ProtoReflect.Descriptor instead.
 func (*GetCallRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{149}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *GetCallRequest) GetCollectorId() string {
@@ -10133,7 +10483,7 @@ type GetCallResponse struct {
 
 func (x *GetCallResponse) Reset() {
 	*x = GetCallResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[150]
+	mi := &file_proofline_v1_api_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10145,7 +10495,7 @@ func (x *GetCallResponse) String() string {
 func (*GetCallResponse) ProtoMessage() {}
 
 func (x *GetCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[150]
+	mi := &file_proofline_v1_api_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10158,7 +10508,7 @@ func (x *GetCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCallResponse.ProtoReflect.Descriptor instead.
 func (*GetCallResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{150}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *GetCallResponse) GetCalls() []*LoggedCall {
@@ -10189,7 +10539,7 @@ type LoggedCall struct {
 
 func (x *LoggedCall) Reset() {
 	*x = LoggedCall{}
-	mi := &file_proofline_v1_api_proto_msgTypes[151]
+	mi := &file_proofline_v1_api_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10201,7 +10551,7 @@ func (x *LoggedCall) String() string {
 func (*LoggedCall) ProtoMessage() {}
 
 func (x *LoggedCall) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[151]
+	mi := &file_proofline_v1_api_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10214,7 +10564,7 @@ func (x *LoggedCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoggedCall.ProtoReflect.Descriptor instead.
 func (*LoggedCall) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{151}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *LoggedCall) GetIndex() uint64 {
@@ -10399,12 +10749,13 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x0fGetFactsRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"(\n" +
 	"\x10GetFactsResponse\x12\x14\n" +
-	"\x05facts\x18\x01 \x01(\fR\x05facts\"~\n" +
+	"\x05facts\x18\x01 \x01(\fR\x05facts\"\xab\x01\n" +
 	"\x0fGetRulesRequest\x12'\n" +
 	"\x0factivated_index\x18\x01 \x01(\x04R\x0eactivatedIndex\x12!\n" +
 	"\fcollector_id\x18\x02 \x01(\tR\vcollectorId\x12\x1f\n" +
 	"\vknown_index\x18\x03 \x01(\x04R\n" +
-	"knownIndex\"\xbe\x02\n" +
+	"knownIndex\x12+\n" +
+	"\x11exceptions_digest\x18\x04 \x01(\fR\x10exceptionsDigest\"\xfe\x02\n" +
 	"\x10GetRulesResponse\x127\n" +
 	"\brule_set\x18\x01 \x01(\v2\x1c.proofline.v1.RuleSetSummaryR\aruleSet\x12\x14\n" +
 	"\x05rules\x18\x02 \x01(\tR\x05rules\x12\x16\n" +
@@ -10413,7 +10764,17 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\vactivations\x18\x05 \x03(\v2\x1c.proofline.v1.RuleSetSummaryR\vactivations\x120\n" +
 	"\x06bundle\x18\x06 \x01(\v2\x18.proofline.v1.RuleBundleR\x06bundle\x12\x14\n" +
 	"\x05entry\x18\a \x01(\fR\x05entry\x12#\n" +
-	"\rapply_version\x18\b \x01(\rR\fapplyVersion\"\xcd\x01\n" +
+	"\rapply_version\x18\b \x01(\rR\fapplyVersion\x12>\n" +
+	"\n" +
+	"exceptions\x18\t \x03(\v2\x1e.proofline.v1.TenantExceptionsR\n" +
+	"exceptions\"\x90\x01\n" +
+	"\x10TenantExceptions\x12\x1b\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x1e\n" +
+	"\n" +
+	"exceptions\x18\x02 \x01(\tR\n" +
+	"exceptions\x12'\n" +
+	"\x0factivated_index\x18\x03 \x01(\x04R\x0eactivatedIndex\x12\x16\n" +
+	"\x06digest\x18\x04 \x01(\fR\x06digest\"\xcd\x01\n" +
 	"\x0eRuleSetSummary\x12'\n" +
 	"\x0factivated_index\x18\x01 \x01(\x04R\x0eactivatedIndex\x12*\n" +
 	"\x11activated_unix_ns\x18\x02 \x01(\x06R\x0factivatedUnixNs\x12\x16\n" +
@@ -10514,7 +10875,20 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1c\n" +
 	"\n" +
 	"at_unix_ns\x18\x03 \x01(\x06R\batUnixNs\x12\x12\n" +
-	"\x04note\x18\x04 \x01(\tR\x04note\"\x83\x01\n" +
+	"\x04note\x18\x04 \x01(\tR\x04note\"7\n" +
+	"\x18ListPseudonymKeysRequest\x12\x1b\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\btenantId\"\x89\x01\n" +
+	"\x10PseudonymKeyList\x12+\n" +
+	"\x04keys\x18\x01 \x03(\v2\x17.proofline.v1.ListedKeyR\x04keys\x12(\n" +
+	"\x10used_before_list\x18\x02 \x01(\bR\x0eusedBeforeList\x12\x1e\n" +
+	"\n" +
+	"overflowed\x18\x03 \x01(\bR\n" +
+	"overflowed\"\x80\x01\n" +
+	"\tListedKey\x12 \n" +
+	"\vfingerprint\x18\x01 \x01(\fR\vfingerprint\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12!\n" +
+	"\fcollector_id\x18\x03 \x01(\tR\vcollectorId\x12\x18\n" +
+	"\aretired\x18\x04 \x01(\bR\aretired\"\x83\x01\n" +
 	"\x10ListHoldsRequest\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x1a\n" +
 	"\breleased\x18\x02 \x01(\bR\breleased\x12\x19\n" +
@@ -10572,7 +10946,7 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"reportedBy\"P\n" +
 	"\x17GetCollectorHeadRequest\x12!\n" +
 	"\fcollector_id\x18\x01 \x01(\tR\vcollectorId\x12\x12\n" +
-	"\x04lane\x18\x02 \x01(\rR\x04lane\"\xc1\x02\n" +
+	"\x04lane\x18\x02 \x01(\rR\x04lane\"\xb4\x03\n" +
 	"\x18GetCollectorHeadResponse\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12*\n" +
 	"\x04last\x18\x02 \x01(\v2\x16.proofline.v1.LaneHeadR\x04last\x12\x16\n" +
@@ -10580,7 +10954,9 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\fregistration\x18\x04 \x01(\v2\x1f.proofline.v1.RegisterCollectorR\fregistration\x12,\n" +
 	"\x12payload_bytes_used\x18\x05 \x01(\x04R\x10payloadBytesUsed\x12#\n" +
 	"\rapply_version\x18\x06 \x01(\rR\fapplyVersion\x123\n" +
-	"\x16last_committed_unix_ns\x18\a \x01(\x06R\x13lastCommittedUnixNs\"g\n" +
+	"\x16last_committed_unix_ns\x18\a \x01(\x06R\x13lastCommittedUnixNs\x12E\n" +
+	"\x0epseudonym_keys\x18\b \x01(\v2\x1e.proofline.v1.PseudonymKeyListR\rpseudonymKeys\x12*\n" +
+	"\x11predates_key_list\x18\t \x01(\bR\x0fpredatesKeyList\"g\n" +
 	"\x11FindEventsRequest\x12!\n" +
 	"\fcollector_id\x18\x01 \x01(\tR\vcollectorId\x12/\n" +
 	"\x06events\x18\x02 \x03(\v2\x17.proofline.v1.EventNameR\x06events\"E\n" +
@@ -10792,11 +11168,12 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"collectors\x18\x01 \x03(\v2\x1e.proofline.v1.CollectorSummaryR\n" +
 	"collectors\x12\x1d\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tR\tnextAfter\"\xab\x01\n" +
+	"next_after\x18\x02 \x01(\tR\tnextAfter\"\xd0\x01\n" +
 	"\x10CollectorSummary\x12C\n" +
 	"\fregistration\x18\x01 \x01(\v2\x1f.proofline.v1.RegisterCollectorR\fregistration\x12(\n" +
 	"\x10valid_from_index\x18\x02 \x01(\x04R\x0evalidFromIndex\x12(\n" +
-	"\x10revoked_at_index\x18\x03 \x01(\x04R\x0erevokedAtIndex\"_\n" +
+	"\x10revoked_at_index\x18\x03 \x01(\x04R\x0erevokedAtIndex\x12#\n" +
+	"\rprivacy_check\x18\x04 \x01(\bR\fprivacyCheck\"_\n" +
 	"\x14ListOperatorsRequest\x12*\n" +
 	"\x11after_operator_id\x18\x01 \x01(\tR\x0fafterOperatorId\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\"s\n" +
@@ -10843,7 +11220,7 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	" \x01(\x06R\x14renewalNotAfterUnixS\x125\n" +
 	"\x17renewal_fetched_unix_ns\x18\v \x01(\x06R\x14renewalFetchedUnixNs\x12%\n" +
 	"\x0fshut_out_unix_s\x18\f \x01(\x06R\fshutOutUnixS\x12\x17\n" +
-	"\aat_risk\x18\r \x01(\bR\x06atRisk\"\x83\x02\n" +
+	"\aat_risk\x18\r \x01(\bR\x06atRisk\"\xd0\x02\n" +
 	"\n" +
 	"Redundancy\x12\x1e\n" +
 	"\n" +
@@ -10856,7 +11233,8 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\n" +
 	"ended_logs\x18\x04 \x03(\v2\x1c.proofline.v1.EndedLogCopiesR\tendedLogs\x12-\n" +
 	"\x13last_backup_unix_ns\x18\x05 \x01(\x06R\x10lastBackupUnixNs\x12!\n" +
-	"\floss_reports\x18\x06 \x01(\rR\vlossReports\"o\n" +
+	"\floss_reports\x18\x06 \x01(\rR\vlossReports\x12K\n" +
+	"\x13last_backup_content\x18\a \x01(\x0e2\x1b.proofline.v1.BackupContentR\x11lastBackupContent\"o\n" +
 	"\x0eEndedLogCopies\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\rR\x03log\x12\x14\n" +
 	"\x05nodes\x18\x02 \x03(\tR\x05nodes\x12\x18\n" +
@@ -10864,7 +11242,8 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\tshared_by\x18\x04 \x03(\tR\bsharedBy\"D\n" +
 	"\tLogServer\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\rR\x03log\x12%\n" +
-	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\"\xbb\t\n" +
+	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\"\x88\n" +
+	"\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
@@ -10900,7 +11279,8 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x11unchecked_entries\x18\x1c \x01(\x04R\x10uncheckedEntries\x124\n" +
 	"\abackups\x18\x1d \x03(\v2\x1a.proofline.v1.BackupRecordR\abackups\x12\x1f\n" +
 	"\vshared_logs\x18\x1e \x03(\rR\n" +
-	"sharedLogs\"f\n" +
+	"sharedLogs\x12K\n" +
+	"\x13last_backup_content\x18\x1f \x01(\x0e2\x1b.proofline.v1.BackupContentR\x11lastBackupContent\"f\n" +
 	"\fBackupRecord\x12\x1b\n" +
 	"\tbackup_id\x18\x01 \x01(\x06R\bbackupId\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12%\n" +
@@ -11109,7 +11489,12 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x15APPROVAL_STATE_DENIED\x10\x03\x12\x1a\n" +
 	"\x16APPROVAL_STATE_EXPIRED\x10\x04\x12\x1c\n" +
 	"\x18APPROVAL_STATE_WITHDRAWN\x10\x05\x12\x17\n" +
-	"\x13APPROVAL_STATE_USED\x10\x06*\x81\x01\n" +
+	"\x13APPROVAL_STATE_USED\x10\x06*\x97\x01\n" +
+	"\rBackupContent\x12\x1e\n" +
+	"\x1aBACKUP_CONTENT_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17BACKUP_CONTENT_COMPLETE\x10\x01\x12$\n" +
+	" BACKUP_CONTENT_PAYLOADS_DECLINED\x10\x02\x12#\n" +
+	"\x1fBACKUP_CONTENT_PAYLOADS_MISSING\x10\x03*\x81\x01\n" +
 	"\fHealthEffect\x12\x1d\n" +
 	"\x19HEALTH_EFFECT_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15HEALTH_EFFECT_WARNING\x10\x01\x12\x1a\n" +
@@ -11166,7 +11551,7 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\vAdmitReader\x12 .proofline.v1.AdmitReaderRequest\x1a!.proofline.v1.AdmitReaderResponse\x12L\n" +
 	"\tProveRows\x12\x1e.proofline.v1.ProveRowsRequest\x1a\x1f.proofline.v1.ProveRowsResponse\x12R\n" +
 	"\vBeginBackup\x12 .proofline.v1.BeginBackupRequest\x1a!.proofline.v1.BeginBackupResponse\x12S\n" +
-	"\x0eReadSignatures\x12#.proofline.v1.ReadSignaturesRequest\x1a\x1c.proofline.v1.SignaturesPage2\x81\x11\n" +
+	"\x0eReadSignatures\x12#.proofline.v1.ReadSignaturesRequest\x1a\x1c.proofline.v1.SignaturesPage2\xde\x11\n" +
 	"\aControl\x12X\n" +
 	"\rSubmitCommand\x12\".proofline.v1.SubmitCommandRequest\x1a#.proofline.v1.SubmitCommandResponse\x12O\n" +
 	"\n" +
@@ -11193,7 +11578,8 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x10ChangeMembership\x12%.proofline.v1.ChangeMembershipRequest\x1a&.proofline.v1.ChangeMembershipResponse\x12^\n" +
 	"\x0fPutCertificates\x12$.proofline.v1.PutCertificatesRequest\x1a%.proofline.v1.PutCertificatesResponse\x12^\n" +
 	"\x0fGetCertificates\x12$.proofline.v1.GetCertificatesRequest\x1a%.proofline.v1.GetCertificatesResponse\x12X\n" +
-	"\rListTokenKeys\x12\".proofline.v1.ListTokenKeysRequest\x1a#.proofline.v1.ListTokenKeysResponseB4\n" +
+	"\rListTokenKeys\x12\".proofline.v1.ListTokenKeysRequest\x1a#.proofline.v1.ListTokenKeysResponse\x12[\n" +
+	"\x11ListPseudonymKeys\x12&.proofline.v1.ListPseudonymKeysRequest\x1a\x1e.proofline.v1.PseudonymKeyListB4\n" +
 	"\fproofline.v1B\bApiProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3"
 
 var (
@@ -11208,463 +11594,475 @@ func file_proofline_v1_api_proto_rawDescGZIP() []byte {
 	return file_proofline_v1_api_proto_rawDescData
 }
 
-var file_proofline_v1_api_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_proofline_v1_api_proto_msgTypes = make([]protoimpl.MessageInfo, 152)
+var file_proofline_v1_api_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_proofline_v1_api_proto_msgTypes = make([]protoimpl.MessageInfo, 156)
 var file_proofline_v1_api_proto_goTypes = []any{
 	(ApprovalState)(0),                   // 0: proofline.v1.ApprovalState
-	(HealthEffect)(0),                    // 1: proofline.v1.HealthEffect
-	(NodeRole)(0),                        // 2: proofline.v1.NodeRole
-	(CallState)(0),                       // 3: proofline.v1.CallState
-	(*ListLogsRequest)(nil),              // 4: proofline.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),             // 5: proofline.v1.ListLogsResponse
-	(*LogSummary)(nil),                   // 6: proofline.v1.LogSummary
-	(*PrepareSuccessorRequest)(nil),      // 7: proofline.v1.PrepareSuccessorRequest
-	(*PrepareSuccessorResponse)(nil),     // 8: proofline.v1.PrepareSuccessorResponse
-	(*Readiness)(nil),                    // 9: proofline.v1.Readiness
-	(*AdmitReaderRequest)(nil),           // 10: proofline.v1.AdmitReaderRequest
-	(*AdmitReaderResponse)(nil),          // 11: proofline.v1.AdmitReaderResponse
-	(*ProveRowsRequest)(nil),             // 12: proofline.v1.ProveRowsRequest
-	(*ProveRowsResponse)(nil),            // 13: proofline.v1.ProveRowsResponse
-	(*BeginBackupRequest)(nil),           // 14: proofline.v1.BeginBackupRequest
-	(*BeginBackupResponse)(nil),          // 15: proofline.v1.BeginBackupResponse
-	(*ReadSignaturesRequest)(nil),        // 16: proofline.v1.ReadSignaturesRequest
-	(*SignaturesPage)(nil),               // 17: proofline.v1.SignaturesPage
-	(*BackupHead)(nil),                   // 18: proofline.v1.BackupHead
-	(*OpenLaneRequest)(nil),              // 19: proofline.v1.OpenLaneRequest
-	(*OpenLaneResponse)(nil),             // 20: proofline.v1.OpenLaneResponse
-	(*LaneHead)(nil),                     // 21: proofline.v1.LaneHead
-	(*AppendRequest)(nil),                // 22: proofline.v1.AppendRequest
-	(*AppendResponse)(nil),               // 23: proofline.v1.AppendResponse
-	(*EventReceipt)(nil),                 // 24: proofline.v1.EventReceipt
-	(*ProposeRequest)(nil),               // 25: proofline.v1.ProposeRequest
-	(*ProposeResponse)(nil),              // 26: proofline.v1.ProposeResponse
-	(*CheckTokenRequest)(nil),            // 27: proofline.v1.CheckTokenRequest
-	(*CheckTokenResponse)(nil),           // 28: proofline.v1.CheckTokenResponse
-	(*ListTokenKeysRequest)(nil),         // 29: proofline.v1.ListTokenKeysRequest
-	(*ListTokenKeysResponse)(nil),        // 30: proofline.v1.ListTokenKeysResponse
-	(*RegisteredTokenKey)(nil),           // 31: proofline.v1.RegisteredTokenKey
-	(*AwaitApprovalsRequest)(nil),        // 32: proofline.v1.AwaitApprovalsRequest
-	(*AwaitApprovalsResponse)(nil),       // 33: proofline.v1.AwaitApprovalsResponse
-	(*GetFactsRequest)(nil),              // 34: proofline.v1.GetFactsRequest
-	(*GetFactsResponse)(nil),             // 35: proofline.v1.GetFactsResponse
-	(*GetRulesRequest)(nil),              // 36: proofline.v1.GetRulesRequest
-	(*GetRulesResponse)(nil),             // 37: proofline.v1.GetRulesResponse
-	(*RuleSetSummary)(nil),               // 38: proofline.v1.RuleSetSummary
-	(*ListApprovalsRequest)(nil),         // 39: proofline.v1.ListApprovalsRequest
-	(*ListApprovalsResponse)(nil),        // 40: proofline.v1.ListApprovalsResponse
-	(*Approval)(nil),                     // 41: proofline.v1.Approval
-	(*OperatorDecision)(nil),             // 42: proofline.v1.OperatorDecision
-	(*ListUnresolvedRequest)(nil),        // 43: proofline.v1.ListUnresolvedRequest
-	(*ListUnresolvedResponse)(nil),       // 44: proofline.v1.ListUnresolvedResponse
-	(*UnresolvedIntent)(nil),             // 45: proofline.v1.UnresolvedIntent
-	(*ListIncidentsRequest)(nil),         // 46: proofline.v1.ListIncidentsRequest
-	(*ListIncidentsResponse)(nil),        // 47: proofline.v1.ListIncidentsResponse
-	(*IncidentSummary)(nil),              // 48: proofline.v1.IncidentSummary
-	(*IncidentStep)(nil),                 // 49: proofline.v1.IncidentStep
-	(*ListHoldsRequest)(nil),             // 50: proofline.v1.ListHoldsRequest
-	(*ListHoldsResponse)(nil),            // 51: proofline.v1.ListHoldsResponse
-	(*HoldSummary)(nil),                  // 52: proofline.v1.HoldSummary
-	(*ListPurposesRequest)(nil),          // 53: proofline.v1.ListPurposesRequest
-	(*ListPurposesResponse)(nil),         // 54: proofline.v1.ListPurposesResponse
-	(*ListServersRequest)(nil),           // 55: proofline.v1.ListServersRequest
-	(*ListServersResponse)(nil),          // 56: proofline.v1.ListServersResponse
-	(*ServerSummary)(nil),                // 57: proofline.v1.ServerSummary
-	(*ListToolsRequest)(nil),             // 58: proofline.v1.ListToolsRequest
-	(*ListToolsResponse)(nil),            // 59: proofline.v1.ListToolsResponse
-	(*ToolSummary)(nil),                  // 60: proofline.v1.ToolSummary
-	(*GetCollectorHeadRequest)(nil),      // 61: proofline.v1.GetCollectorHeadRequest
-	(*GetCollectorHeadResponse)(nil),     // 62: proofline.v1.GetCollectorHeadResponse
-	(*FindEventsRequest)(nil),            // 63: proofline.v1.FindEventsRequest
-	(*EventName)(nil),                    // 64: proofline.v1.EventName
-	(*FindEventsResponse)(nil),           // 65: proofline.v1.FindEventsResponse
-	(*GetSessionBindingRequest)(nil),     // 66: proofline.v1.GetSessionBindingRequest
-	(*GetSessionBindingResponse)(nil),    // 67: proofline.v1.GetSessionBindingResponse
-	(*ListErasuresRequest)(nil),          // 68: proofline.v1.ListErasuresRequest
-	(*ListErasuresResponse)(nil),         // 69: proofline.v1.ListErasuresResponse
-	(*ErasureSummary)(nil),               // 70: proofline.v1.ErasureSummary
-	(*GetCheckpointRequest)(nil),         // 71: proofline.v1.GetCheckpointRequest
-	(*GetCheckpointResponse)(nil),        // 72: proofline.v1.GetCheckpointResponse
-	(*FormerCheckpoint)(nil),             // 73: proofline.v1.FormerCheckpoint
-	(*WatchCheckpointsRequest)(nil),      // 74: proofline.v1.WatchCheckpointsRequest
-	(*GetEntryRequest)(nil),              // 75: proofline.v1.GetEntryRequest
-	(*GetEntryResponse)(nil),             // 76: proofline.v1.GetEntryResponse
-	(*ReadEntriesRequest)(nil),           // 77: proofline.v1.ReadEntriesRequest
-	(*ReadEntriesResponse)(nil),          // 78: proofline.v1.ReadEntriesResponse
-	(*ListSessionsRequest)(nil),          // 79: proofline.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),         // 80: proofline.v1.ListSessionsResponse
-	(*SessionSummary)(nil),               // 81: proofline.v1.SessionSummary
-	(*ListSessionRequest)(nil),           // 82: proofline.v1.ListSessionRequest
-	(*ListSessionResponse)(nil),          // 83: proofline.v1.ListSessionResponse
-	(*GetInclusionProofRequest)(nil),     // 84: proofline.v1.GetInclusionProofRequest
-	(*GetInclusionProofResponse)(nil),    // 85: proofline.v1.GetInclusionProofResponse
-	(*ProveOwnEntryRequest)(nil),         // 86: proofline.v1.ProveOwnEntryRequest
-	(*ProveOwnEntryResponse)(nil),        // 87: proofline.v1.ProveOwnEntryResponse
-	(*GetReceiptRequest)(nil),            // 88: proofline.v1.GetReceiptRequest
-	(*GetReceiptResponse)(nil),           // 89: proofline.v1.GetReceiptResponse
-	(*GetConsistencyProofRequest)(nil),   // 90: proofline.v1.GetConsistencyProofRequest
-	(*GetConsistencyProofResponse)(nil),  // 91: proofline.v1.GetConsistencyProofResponse
-	(*GetSessionProofRequest)(nil),       // 92: proofline.v1.GetSessionProofRequest
-	(*GetSessionProofResponse)(nil),      // 93: proofline.v1.GetSessionProofResponse
-	(*TraceLineageRequest)(nil),          // 94: proofline.v1.TraceLineageRequest
-	(*GetRegistrationsRequest)(nil),      // 95: proofline.v1.GetRegistrationsRequest
-	(*GetRegistrationsResponse)(nil),     // 96: proofline.v1.GetRegistrationsResponse
-	(*SubmitCommandRequest)(nil),         // 97: proofline.v1.SubmitCommandRequest
-	(*SubmitCommandResponse)(nil),        // 98: proofline.v1.SubmitCommandResponse
-	(*ListAgentsRequest)(nil),            // 99: proofline.v1.ListAgentsRequest
-	(*ListAgentsResponse)(nil),           // 100: proofline.v1.ListAgentsResponse
-	(*AgentSummary)(nil),                 // 101: proofline.v1.AgentSummary
-	(*ListCollectorsRequest)(nil),        // 102: proofline.v1.ListCollectorsRequest
-	(*ListCollectorsResponse)(nil),       // 103: proofline.v1.ListCollectorsResponse
-	(*CollectorSummary)(nil),             // 104: proofline.v1.CollectorSummary
-	(*ListOperatorsRequest)(nil),         // 105: proofline.v1.ListOperatorsRequest
-	(*ListOperatorsResponse)(nil),        // 106: proofline.v1.ListOperatorsResponse
-	(*OperatorSummary)(nil),              // 107: proofline.v1.OperatorSummary
-	(*ListGrantsRequest)(nil),            // 108: proofline.v1.ListGrantsRequest
-	(*ListGrantsResponse)(nil),           // 109: proofline.v1.ListGrantsResponse
-	(*ClusterStatusRequest)(nil),         // 110: proofline.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),        // 111: proofline.v1.ClusterStatusResponse
-	(*ClientStatus)(nil),                 // 112: proofline.v1.ClientStatus
-	(*Redundancy)(nil),                   // 113: proofline.v1.Redundancy
-	(*EndedLogCopies)(nil),               // 114: proofline.v1.EndedLogCopies
-	(*LogServer)(nil),                    // 115: proofline.v1.LogServer
-	(*NodeStatus)(nil),                   // 116: proofline.v1.NodeStatus
-	(*BackupRecord)(nil),                 // 117: proofline.v1.BackupRecord
-	(*HealthProblem)(nil),                // 118: proofline.v1.HealthProblem
-	(*Divergence)(nil),                   // 119: proofline.v1.Divergence
-	(*EndingCertificate)(nil),            // 120: proofline.v1.EndingCertificate
-	(*Unreached)(nil),                    // 121: proofline.v1.Unreached
-	(*PayloadProgress)(nil),              // 122: proofline.v1.PayloadProgress
-	(*PayloadReached)(nil),               // 123: proofline.v1.PayloadReached
-	(*ChangeMembershipRequest)(nil),      // 124: proofline.v1.ChangeMembershipRequest
-	(*Member)(nil),                       // 125: proofline.v1.Member
-	(*ChangeMembershipResponse)(nil),     // 126: proofline.v1.ChangeMembershipResponse
-	(*PutCertificatesRequest)(nil),       // 127: proofline.v1.PutCertificatesRequest
-	(*PutCertificatesResponse)(nil),      // 128: proofline.v1.PutCertificatesResponse
-	(*GetCertificatesRequest)(nil),       // 129: proofline.v1.GetCertificatesRequest
-	(*GetCertificatesResponse)(nil),      // 130: proofline.v1.GetCertificatesResponse
-	(*Certificate)(nil),                  // 131: proofline.v1.Certificate
-	(*ListContainmentsRequest)(nil),      // 132: proofline.v1.ListContainmentsRequest
-	(*ListContainmentsResponse)(nil),     // 133: proofline.v1.ListContainmentsResponse
-	(*ContainmentSummary)(nil),           // 134: proofline.v1.ContainmentSummary
-	(*GetContainmentStatusRequest)(nil),  // 135: proofline.v1.GetContainmentStatusRequest
-	(*GetContainmentStatusResponse)(nil), // 136: proofline.v1.GetContainmentStatusResponse
-	(*ContainmentStatus)(nil),            // 137: proofline.v1.ContainmentStatus
-	(*CoveringContainment)(nil),          // 138: proofline.v1.CoveringContainment
-	(*WatchContainmentRequest)(nil),      // 139: proofline.v1.WatchContainmentRequest
-	(*WatchContainmentResponse)(nil),     // 140: proofline.v1.WatchContainmentResponse
-	(*ListOutletsRequest)(nil),           // 141: proofline.v1.ListOutletsRequest
-	(*ListOutletsResponse)(nil),          // 142: proofline.v1.ListOutletsResponse
-	(*OutletStatus)(nil),                 // 143: proofline.v1.OutletStatus
-	(*OutletReadiness)(nil),              // 144: proofline.v1.OutletReadiness
-	(*ListDeliveriesRequest)(nil),        // 145: proofline.v1.ListDeliveriesRequest
-	(*ListDeliveriesResponse)(nil),       // 146: proofline.v1.ListDeliveriesResponse
-	(*RecordedDelivery)(nil),             // 147: proofline.v1.RecordedDelivery
-	(*PendingDelivery)(nil),              // 148: proofline.v1.PendingDelivery
-	(*AfterContainmentRequest)(nil),      // 149: proofline.v1.AfterContainmentRequest
-	(*AfterContainmentResponse)(nil),     // 150: proofline.v1.AfterContainmentResponse
-	(*AfterEntry)(nil),                   // 151: proofline.v1.AfterEntry
-	(*DeniedAction)(nil),                 // 152: proofline.v1.DeniedAction
-	(*GetCallRequest)(nil),               // 153: proofline.v1.GetCallRequest
-	(*GetCallResponse)(nil),              // 154: proofline.v1.GetCallResponse
-	(*LoggedCall)(nil),                   // 155: proofline.v1.LoggedCall
-	(*NodeKey)(nil),                      // 156: proofline.v1.NodeKey
-	(*Predecessor)(nil),                  // 157: proofline.v1.Predecessor
-	(*ProvenEntry)(nil),                  // 158: proofline.v1.ProvenEntry
-	(AccessKind)(0),                      // 159: proofline.v1.AccessKind
-	(*RoleGrant)(nil),                    // 160: proofline.v1.RoleGrant
-	(*InheritedRow)(nil),                 // 161: proofline.v1.InheritedRow
-	(*BatchStatement)(nil),               // 162: proofline.v1.BatchStatement
-	(*IndexedEntry)(nil),                 // 163: proofline.v1.IndexedEntry
-	(*SignedOpenLane)(nil),               // 164: proofline.v1.SignedOpenLane
-	(*Batch)(nil),                        // 165: proofline.v1.Batch
-	(Verdict)(0),                         // 166: proofline.v1.Verdict
-	(RejectionReason)(0),                 // 167: proofline.v1.RejectionReason
-	(*Finding)(nil),                      // 168: proofline.v1.Finding
-	(*TokenGrant)(nil),                   // 169: proofline.v1.TokenGrant
-	(TokenRefusal)(0),                    // 170: proofline.v1.TokenRefusal
-	(*RegisterTokenKey)(nil),             // 171: proofline.v1.RegisterTokenKey
-	(*RuleBundle)(nil),                   // 172: proofline.v1.RuleBundle
-	(*Principal)(nil),                    // 173: proofline.v1.Principal
-	(*ActionIntent)(nil),                 // 174: proofline.v1.ActionIntent
-	(*Commitment)(nil),                   // 175: proofline.v1.Commitment
-	(*Provenance)(nil),                   // 176: proofline.v1.Provenance
-	(Severity)(0),                        // 177: proofline.v1.Severity
-	(IncidentCause)(0),                   // 178: proofline.v1.IncidentCause
-	(IncidentStage)(0),                   // 179: proofline.v1.IncidentStage
-	(*Target)(nil),                       // 180: proofline.v1.Target
-	(*DeclarePurpose)(nil),               // 181: proofline.v1.DeclarePurpose
-	(*RegisterServer)(nil),               // 182: proofline.v1.RegisterServer
-	(*RegisterCollector)(nil),            // 183: proofline.v1.RegisterCollector
-	(Vantage)(0),                         // 184: proofline.v1.Vantage
-	(*SessionMember)(nil),                // 185: proofline.v1.SessionMember
-	(*SessionProof)(nil),                 // 186: proofline.v1.SessionProof
-	(*LineageQuestion)(nil),              // 187: proofline.v1.LineageQuestion
-	(*SignedCommand)(nil),                // 188: proofline.v1.SignedCommand
-	(AgentState)(0),                      // 189: proofline.v1.AgentState
-	(*Deployment)(nil),                   // 190: proofline.v1.Deployment
-	(*OperatorKey)(nil),                  // 191: proofline.v1.OperatorKey
-	(*RegisterPasskey)(nil),              // 192: proofline.v1.RegisterPasskey
-	(Role)(0),                            // 193: proofline.v1.Role
-	(ContainmentAction)(0),               // 194: proofline.v1.ContainmentAction
-	(*IdentityInUse)(nil),                // 195: proofline.v1.IdentityInUse
-	(*Containment)(nil),                  // 196: proofline.v1.Containment
-	(*Outlet)(nil),                       // 197: proofline.v1.Outlet
-	(OutletState)(0),                     // 198: proofline.v1.OutletState
-	(*OutletDelivery)(nil),               // 199: proofline.v1.OutletDelivery
-	(*Signal)(nil),                       // 200: proofline.v1.Signal
-	(*ReadTenantRecordRequest)(nil),      // 201: proofline.v1.ReadTenantRecordRequest
-	(*ListAttestationsRequest)(nil),      // 202: proofline.v1.ListAttestationsRequest
-	(*LineagePage)(nil),                  // 203: proofline.v1.LineagePage
-	(*TenantRecordPage)(nil),             // 204: proofline.v1.TenantRecordPage
-	(*ListAttestationsResponse)(nil),     // 205: proofline.v1.ListAttestationsResponse
+	(BackupContent)(0),                   // 1: proofline.v1.BackupContent
+	(HealthEffect)(0),                    // 2: proofline.v1.HealthEffect
+	(NodeRole)(0),                        // 3: proofline.v1.NodeRole
+	(CallState)(0),                       // 4: proofline.v1.CallState
+	(*ListLogsRequest)(nil),              // 5: proofline.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),             // 6: proofline.v1.ListLogsResponse
+	(*LogSummary)(nil),                   // 7: proofline.v1.LogSummary
+	(*PrepareSuccessorRequest)(nil),      // 8: proofline.v1.PrepareSuccessorRequest
+	(*PrepareSuccessorResponse)(nil),     // 9: proofline.v1.PrepareSuccessorResponse
+	(*Readiness)(nil),                    // 10: proofline.v1.Readiness
+	(*AdmitReaderRequest)(nil),           // 11: proofline.v1.AdmitReaderRequest
+	(*AdmitReaderResponse)(nil),          // 12: proofline.v1.AdmitReaderResponse
+	(*ProveRowsRequest)(nil),             // 13: proofline.v1.ProveRowsRequest
+	(*ProveRowsResponse)(nil),            // 14: proofline.v1.ProveRowsResponse
+	(*BeginBackupRequest)(nil),           // 15: proofline.v1.BeginBackupRequest
+	(*BeginBackupResponse)(nil),          // 16: proofline.v1.BeginBackupResponse
+	(*ReadSignaturesRequest)(nil),        // 17: proofline.v1.ReadSignaturesRequest
+	(*SignaturesPage)(nil),               // 18: proofline.v1.SignaturesPage
+	(*BackupHead)(nil),                   // 19: proofline.v1.BackupHead
+	(*OpenLaneRequest)(nil),              // 20: proofline.v1.OpenLaneRequest
+	(*OpenLaneResponse)(nil),             // 21: proofline.v1.OpenLaneResponse
+	(*LaneHead)(nil),                     // 22: proofline.v1.LaneHead
+	(*AppendRequest)(nil),                // 23: proofline.v1.AppendRequest
+	(*AppendResponse)(nil),               // 24: proofline.v1.AppendResponse
+	(*EventReceipt)(nil),                 // 25: proofline.v1.EventReceipt
+	(*ProposeRequest)(nil),               // 26: proofline.v1.ProposeRequest
+	(*ProposeResponse)(nil),              // 27: proofline.v1.ProposeResponse
+	(*CheckTokenRequest)(nil),            // 28: proofline.v1.CheckTokenRequest
+	(*CheckTokenResponse)(nil),           // 29: proofline.v1.CheckTokenResponse
+	(*ListTokenKeysRequest)(nil),         // 30: proofline.v1.ListTokenKeysRequest
+	(*ListTokenKeysResponse)(nil),        // 31: proofline.v1.ListTokenKeysResponse
+	(*RegisteredTokenKey)(nil),           // 32: proofline.v1.RegisteredTokenKey
+	(*AwaitApprovalsRequest)(nil),        // 33: proofline.v1.AwaitApprovalsRequest
+	(*AwaitApprovalsResponse)(nil),       // 34: proofline.v1.AwaitApprovalsResponse
+	(*GetFactsRequest)(nil),              // 35: proofline.v1.GetFactsRequest
+	(*GetFactsResponse)(nil),             // 36: proofline.v1.GetFactsResponse
+	(*GetRulesRequest)(nil),              // 37: proofline.v1.GetRulesRequest
+	(*GetRulesResponse)(nil),             // 38: proofline.v1.GetRulesResponse
+	(*TenantExceptions)(nil),             // 39: proofline.v1.TenantExceptions
+	(*RuleSetSummary)(nil),               // 40: proofline.v1.RuleSetSummary
+	(*ListApprovalsRequest)(nil),         // 41: proofline.v1.ListApprovalsRequest
+	(*ListApprovalsResponse)(nil),        // 42: proofline.v1.ListApprovalsResponse
+	(*Approval)(nil),                     // 43: proofline.v1.Approval
+	(*OperatorDecision)(nil),             // 44: proofline.v1.OperatorDecision
+	(*ListUnresolvedRequest)(nil),        // 45: proofline.v1.ListUnresolvedRequest
+	(*ListUnresolvedResponse)(nil),       // 46: proofline.v1.ListUnresolvedResponse
+	(*UnresolvedIntent)(nil),             // 47: proofline.v1.UnresolvedIntent
+	(*ListIncidentsRequest)(nil),         // 48: proofline.v1.ListIncidentsRequest
+	(*ListIncidentsResponse)(nil),        // 49: proofline.v1.ListIncidentsResponse
+	(*IncidentSummary)(nil),              // 50: proofline.v1.IncidentSummary
+	(*IncidentStep)(nil),                 // 51: proofline.v1.IncidentStep
+	(*ListPseudonymKeysRequest)(nil),     // 52: proofline.v1.ListPseudonymKeysRequest
+	(*PseudonymKeyList)(nil),             // 53: proofline.v1.PseudonymKeyList
+	(*ListedKey)(nil),                    // 54: proofline.v1.ListedKey
+	(*ListHoldsRequest)(nil),             // 55: proofline.v1.ListHoldsRequest
+	(*ListHoldsResponse)(nil),            // 56: proofline.v1.ListHoldsResponse
+	(*HoldSummary)(nil),                  // 57: proofline.v1.HoldSummary
+	(*ListPurposesRequest)(nil),          // 58: proofline.v1.ListPurposesRequest
+	(*ListPurposesResponse)(nil),         // 59: proofline.v1.ListPurposesResponse
+	(*ListServersRequest)(nil),           // 60: proofline.v1.ListServersRequest
+	(*ListServersResponse)(nil),          // 61: proofline.v1.ListServersResponse
+	(*ServerSummary)(nil),                // 62: proofline.v1.ServerSummary
+	(*ListToolsRequest)(nil),             // 63: proofline.v1.ListToolsRequest
+	(*ListToolsResponse)(nil),            // 64: proofline.v1.ListToolsResponse
+	(*ToolSummary)(nil),                  // 65: proofline.v1.ToolSummary
+	(*GetCollectorHeadRequest)(nil),      // 66: proofline.v1.GetCollectorHeadRequest
+	(*GetCollectorHeadResponse)(nil),     // 67: proofline.v1.GetCollectorHeadResponse
+	(*FindEventsRequest)(nil),            // 68: proofline.v1.FindEventsRequest
+	(*EventName)(nil),                    // 69: proofline.v1.EventName
+	(*FindEventsResponse)(nil),           // 70: proofline.v1.FindEventsResponse
+	(*GetSessionBindingRequest)(nil),     // 71: proofline.v1.GetSessionBindingRequest
+	(*GetSessionBindingResponse)(nil),    // 72: proofline.v1.GetSessionBindingResponse
+	(*ListErasuresRequest)(nil),          // 73: proofline.v1.ListErasuresRequest
+	(*ListErasuresResponse)(nil),         // 74: proofline.v1.ListErasuresResponse
+	(*ErasureSummary)(nil),               // 75: proofline.v1.ErasureSummary
+	(*GetCheckpointRequest)(nil),         // 76: proofline.v1.GetCheckpointRequest
+	(*GetCheckpointResponse)(nil),        // 77: proofline.v1.GetCheckpointResponse
+	(*FormerCheckpoint)(nil),             // 78: proofline.v1.FormerCheckpoint
+	(*WatchCheckpointsRequest)(nil),      // 79: proofline.v1.WatchCheckpointsRequest
+	(*GetEntryRequest)(nil),              // 80: proofline.v1.GetEntryRequest
+	(*GetEntryResponse)(nil),             // 81: proofline.v1.GetEntryResponse
+	(*ReadEntriesRequest)(nil),           // 82: proofline.v1.ReadEntriesRequest
+	(*ReadEntriesResponse)(nil),          // 83: proofline.v1.ReadEntriesResponse
+	(*ListSessionsRequest)(nil),          // 84: proofline.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),         // 85: proofline.v1.ListSessionsResponse
+	(*SessionSummary)(nil),               // 86: proofline.v1.SessionSummary
+	(*ListSessionRequest)(nil),           // 87: proofline.v1.ListSessionRequest
+	(*ListSessionResponse)(nil),          // 88: proofline.v1.ListSessionResponse
+	(*GetInclusionProofRequest)(nil),     // 89: proofline.v1.GetInclusionProofRequest
+	(*GetInclusionProofResponse)(nil),    // 90: proofline.v1.GetInclusionProofResponse
+	(*ProveOwnEntryRequest)(nil),         // 91: proofline.v1.ProveOwnEntryRequest
+	(*ProveOwnEntryResponse)(nil),        // 92: proofline.v1.ProveOwnEntryResponse
+	(*GetReceiptRequest)(nil),            // 93: proofline.v1.GetReceiptRequest
+	(*GetReceiptResponse)(nil),           // 94: proofline.v1.GetReceiptResponse
+	(*GetConsistencyProofRequest)(nil),   // 95: proofline.v1.GetConsistencyProofRequest
+	(*GetConsistencyProofResponse)(nil),  // 96: proofline.v1.GetConsistencyProofResponse
+	(*GetSessionProofRequest)(nil),       // 97: proofline.v1.GetSessionProofRequest
+	(*GetSessionProofResponse)(nil),      // 98: proofline.v1.GetSessionProofResponse
+	(*TraceLineageRequest)(nil),          // 99: proofline.v1.TraceLineageRequest
+	(*GetRegistrationsRequest)(nil),      // 100: proofline.v1.GetRegistrationsRequest
+	(*GetRegistrationsResponse)(nil),     // 101: proofline.v1.GetRegistrationsResponse
+	(*SubmitCommandRequest)(nil),         // 102: proofline.v1.SubmitCommandRequest
+	(*SubmitCommandResponse)(nil),        // 103: proofline.v1.SubmitCommandResponse
+	(*ListAgentsRequest)(nil),            // 104: proofline.v1.ListAgentsRequest
+	(*ListAgentsResponse)(nil),           // 105: proofline.v1.ListAgentsResponse
+	(*AgentSummary)(nil),                 // 106: proofline.v1.AgentSummary
+	(*ListCollectorsRequest)(nil),        // 107: proofline.v1.ListCollectorsRequest
+	(*ListCollectorsResponse)(nil),       // 108: proofline.v1.ListCollectorsResponse
+	(*CollectorSummary)(nil),             // 109: proofline.v1.CollectorSummary
+	(*ListOperatorsRequest)(nil),         // 110: proofline.v1.ListOperatorsRequest
+	(*ListOperatorsResponse)(nil),        // 111: proofline.v1.ListOperatorsResponse
+	(*OperatorSummary)(nil),              // 112: proofline.v1.OperatorSummary
+	(*ListGrantsRequest)(nil),            // 113: proofline.v1.ListGrantsRequest
+	(*ListGrantsResponse)(nil),           // 114: proofline.v1.ListGrantsResponse
+	(*ClusterStatusRequest)(nil),         // 115: proofline.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),        // 116: proofline.v1.ClusterStatusResponse
+	(*ClientStatus)(nil),                 // 117: proofline.v1.ClientStatus
+	(*Redundancy)(nil),                   // 118: proofline.v1.Redundancy
+	(*EndedLogCopies)(nil),               // 119: proofline.v1.EndedLogCopies
+	(*LogServer)(nil),                    // 120: proofline.v1.LogServer
+	(*NodeStatus)(nil),                   // 121: proofline.v1.NodeStatus
+	(*BackupRecord)(nil),                 // 122: proofline.v1.BackupRecord
+	(*HealthProblem)(nil),                // 123: proofline.v1.HealthProblem
+	(*Divergence)(nil),                   // 124: proofline.v1.Divergence
+	(*EndingCertificate)(nil),            // 125: proofline.v1.EndingCertificate
+	(*Unreached)(nil),                    // 126: proofline.v1.Unreached
+	(*PayloadProgress)(nil),              // 127: proofline.v1.PayloadProgress
+	(*PayloadReached)(nil),               // 128: proofline.v1.PayloadReached
+	(*ChangeMembershipRequest)(nil),      // 129: proofline.v1.ChangeMembershipRequest
+	(*Member)(nil),                       // 130: proofline.v1.Member
+	(*ChangeMembershipResponse)(nil),     // 131: proofline.v1.ChangeMembershipResponse
+	(*PutCertificatesRequest)(nil),       // 132: proofline.v1.PutCertificatesRequest
+	(*PutCertificatesResponse)(nil),      // 133: proofline.v1.PutCertificatesResponse
+	(*GetCertificatesRequest)(nil),       // 134: proofline.v1.GetCertificatesRequest
+	(*GetCertificatesResponse)(nil),      // 135: proofline.v1.GetCertificatesResponse
+	(*Certificate)(nil),                  // 136: proofline.v1.Certificate
+	(*ListContainmentsRequest)(nil),      // 137: proofline.v1.ListContainmentsRequest
+	(*ListContainmentsResponse)(nil),     // 138: proofline.v1.ListContainmentsResponse
+	(*ContainmentSummary)(nil),           // 139: proofline.v1.ContainmentSummary
+	(*GetContainmentStatusRequest)(nil),  // 140: proofline.v1.GetContainmentStatusRequest
+	(*GetContainmentStatusResponse)(nil), // 141: proofline.v1.GetContainmentStatusResponse
+	(*ContainmentStatus)(nil),            // 142: proofline.v1.ContainmentStatus
+	(*CoveringContainment)(nil),          // 143: proofline.v1.CoveringContainment
+	(*WatchContainmentRequest)(nil),      // 144: proofline.v1.WatchContainmentRequest
+	(*WatchContainmentResponse)(nil),     // 145: proofline.v1.WatchContainmentResponse
+	(*ListOutletsRequest)(nil),           // 146: proofline.v1.ListOutletsRequest
+	(*ListOutletsResponse)(nil),          // 147: proofline.v1.ListOutletsResponse
+	(*OutletStatus)(nil),                 // 148: proofline.v1.OutletStatus
+	(*OutletReadiness)(nil),              // 149: proofline.v1.OutletReadiness
+	(*ListDeliveriesRequest)(nil),        // 150: proofline.v1.ListDeliveriesRequest
+	(*ListDeliveriesResponse)(nil),       // 151: proofline.v1.ListDeliveriesResponse
+	(*RecordedDelivery)(nil),             // 152: proofline.v1.RecordedDelivery
+	(*PendingDelivery)(nil),              // 153: proofline.v1.PendingDelivery
+	(*AfterContainmentRequest)(nil),      // 154: proofline.v1.AfterContainmentRequest
+	(*AfterContainmentResponse)(nil),     // 155: proofline.v1.AfterContainmentResponse
+	(*AfterEntry)(nil),                   // 156: proofline.v1.AfterEntry
+	(*DeniedAction)(nil),                 // 157: proofline.v1.DeniedAction
+	(*GetCallRequest)(nil),               // 158: proofline.v1.GetCallRequest
+	(*GetCallResponse)(nil),              // 159: proofline.v1.GetCallResponse
+	(*LoggedCall)(nil),                   // 160: proofline.v1.LoggedCall
+	(*NodeKey)(nil),                      // 161: proofline.v1.NodeKey
+	(*Predecessor)(nil),                  // 162: proofline.v1.Predecessor
+	(*ProvenEntry)(nil),                  // 163: proofline.v1.ProvenEntry
+	(AccessKind)(0),                      // 164: proofline.v1.AccessKind
+	(*RoleGrant)(nil),                    // 165: proofline.v1.RoleGrant
+	(*InheritedRow)(nil),                 // 166: proofline.v1.InheritedRow
+	(*BatchStatement)(nil),               // 167: proofline.v1.BatchStatement
+	(*IndexedEntry)(nil),                 // 168: proofline.v1.IndexedEntry
+	(*SignedOpenLane)(nil),               // 169: proofline.v1.SignedOpenLane
+	(*Batch)(nil),                        // 170: proofline.v1.Batch
+	(Verdict)(0),                         // 171: proofline.v1.Verdict
+	(RejectionReason)(0),                 // 172: proofline.v1.RejectionReason
+	(*Finding)(nil),                      // 173: proofline.v1.Finding
+	(*TokenGrant)(nil),                   // 174: proofline.v1.TokenGrant
+	(TokenRefusal)(0),                    // 175: proofline.v1.TokenRefusal
+	(*RegisterTokenKey)(nil),             // 176: proofline.v1.RegisterTokenKey
+	(*RuleBundle)(nil),                   // 177: proofline.v1.RuleBundle
+	(*Principal)(nil),                    // 178: proofline.v1.Principal
+	(*ActionIntent)(nil),                 // 179: proofline.v1.ActionIntent
+	(*Commitment)(nil),                   // 180: proofline.v1.Commitment
+	(*Provenance)(nil),                   // 181: proofline.v1.Provenance
+	(Severity)(0),                        // 182: proofline.v1.Severity
+	(IncidentCause)(0),                   // 183: proofline.v1.IncidentCause
+	(IncidentStage)(0),                   // 184: proofline.v1.IncidentStage
+	(*Target)(nil),                       // 185: proofline.v1.Target
+	(*DeclarePurpose)(nil),               // 186: proofline.v1.DeclarePurpose
+	(*RegisterServer)(nil),               // 187: proofline.v1.RegisterServer
+	(*RegisterCollector)(nil),            // 188: proofline.v1.RegisterCollector
+	(Vantage)(0),                         // 189: proofline.v1.Vantage
+	(*SessionMember)(nil),                // 190: proofline.v1.SessionMember
+	(*SessionProof)(nil),                 // 191: proofline.v1.SessionProof
+	(*LineageQuestion)(nil),              // 192: proofline.v1.LineageQuestion
+	(*SignedCommand)(nil),                // 193: proofline.v1.SignedCommand
+	(AgentState)(0),                      // 194: proofline.v1.AgentState
+	(*Deployment)(nil),                   // 195: proofline.v1.Deployment
+	(*OperatorKey)(nil),                  // 196: proofline.v1.OperatorKey
+	(*RegisterPasskey)(nil),              // 197: proofline.v1.RegisterPasskey
+	(Role)(0),                            // 198: proofline.v1.Role
+	(ContainmentAction)(0),               // 199: proofline.v1.ContainmentAction
+	(*IdentityInUse)(nil),                // 200: proofline.v1.IdentityInUse
+	(*Containment)(nil),                  // 201: proofline.v1.Containment
+	(*Outlet)(nil),                       // 202: proofline.v1.Outlet
+	(OutletState)(0),                     // 203: proofline.v1.OutletState
+	(*OutletDelivery)(nil),               // 204: proofline.v1.OutletDelivery
+	(*Signal)(nil),                       // 205: proofline.v1.Signal
+	(*ReadTenantRecordRequest)(nil),      // 206: proofline.v1.ReadTenantRecordRequest
+	(*ListAttestationsRequest)(nil),      // 207: proofline.v1.ListAttestationsRequest
+	(*LineagePage)(nil),                  // 208: proofline.v1.LineagePage
+	(*TenantRecordPage)(nil),             // 209: proofline.v1.TenantRecordPage
+	(*ListAttestationsResponse)(nil),     // 210: proofline.v1.ListAttestationsResponse
 }
 var file_proofline_v1_api_proto_depIdxs = []int32{
-	6,   // 0: proofline.v1.ListLogsResponse.logs:type_name -> proofline.v1.LogSummary
-	156, // 1: proofline.v1.LogSummary.nodes:type_name -> proofline.v1.NodeKey
-	157, // 2: proofline.v1.LogSummary.end:type_name -> proofline.v1.Predecessor
-	158, // 3: proofline.v1.LogSummary.last:type_name -> proofline.v1.ProvenEntry
-	9,   // 4: proofline.v1.PrepareSuccessorResponse.voters:type_name -> proofline.v1.Readiness
-	9,   // 5: proofline.v1.PrepareSuccessorResponse.witnesses:type_name -> proofline.v1.Readiness
-	159, // 6: proofline.v1.AdmitReaderRequest.kind:type_name -> proofline.v1.AccessKind
-	160, // 7: proofline.v1.AdmitReaderResponse.grants:type_name -> proofline.v1.RoleGrant
-	161, // 8: proofline.v1.ProveRowsResponse.rows:type_name -> proofline.v1.InheritedRow
-	162, // 9: proofline.v1.SignaturesPage.statements:type_name -> proofline.v1.BatchStatement
-	163, // 10: proofline.v1.SignaturesPage.facts:type_name -> proofline.v1.IndexedEntry
-	73,  // 11: proofline.v1.BackupHead.former:type_name -> proofline.v1.FormerCheckpoint
-	163, // 12: proofline.v1.BackupHead.registrations:type_name -> proofline.v1.IndexedEntry
-	164, // 13: proofline.v1.OpenLaneRequest.open:type_name -> proofline.v1.SignedOpenLane
-	21,  // 14: proofline.v1.OpenLaneResponse.last:type_name -> proofline.v1.LaneHead
-	165, // 15: proofline.v1.AppendRequest.batch:type_name -> proofline.v1.Batch
-	24,  // 16: proofline.v1.AppendResponse.events:type_name -> proofline.v1.EventReceipt
-	166, // 17: proofline.v1.EventReceipt.verdict:type_name -> proofline.v1.Verdict
-	167, // 18: proofline.v1.EventReceipt.rejection:type_name -> proofline.v1.RejectionReason
-	168, // 19: proofline.v1.EventReceipt.findings:type_name -> proofline.v1.Finding
-	169, // 20: proofline.v1.EventReceipt.token:type_name -> proofline.v1.TokenGrant
-	165, // 21: proofline.v1.ProposeRequest.batch:type_name -> proofline.v1.Batch
-	166, // 22: proofline.v1.ProposeResponse.verdict:type_name -> proofline.v1.Verdict
-	167, // 23: proofline.v1.ProposeResponse.rejection:type_name -> proofline.v1.RejectionReason
-	168, // 24: proofline.v1.ProposeResponse.findings:type_name -> proofline.v1.Finding
-	169, // 25: proofline.v1.ProposeResponse.token:type_name -> proofline.v1.TokenGrant
-	170, // 26: proofline.v1.CheckTokenResponse.refusal:type_name -> proofline.v1.TokenRefusal
-	31,  // 27: proofline.v1.ListTokenKeysResponse.keys:type_name -> proofline.v1.RegisteredTokenKey
-	171, // 28: proofline.v1.RegisteredTokenKey.registration:type_name -> proofline.v1.RegisterTokenKey
+	7,   // 0: proofline.v1.ListLogsResponse.logs:type_name -> proofline.v1.LogSummary
+	161, // 1: proofline.v1.LogSummary.nodes:type_name -> proofline.v1.NodeKey
+	162, // 2: proofline.v1.LogSummary.end:type_name -> proofline.v1.Predecessor
+	163, // 3: proofline.v1.LogSummary.last:type_name -> proofline.v1.ProvenEntry
+	10,  // 4: proofline.v1.PrepareSuccessorResponse.voters:type_name -> proofline.v1.Readiness
+	10,  // 5: proofline.v1.PrepareSuccessorResponse.witnesses:type_name -> proofline.v1.Readiness
+	164, // 6: proofline.v1.AdmitReaderRequest.kind:type_name -> proofline.v1.AccessKind
+	165, // 7: proofline.v1.AdmitReaderResponse.grants:type_name -> proofline.v1.RoleGrant
+	166, // 8: proofline.v1.ProveRowsResponse.rows:type_name -> proofline.v1.InheritedRow
+	167, // 9: proofline.v1.SignaturesPage.statements:type_name -> proofline.v1.BatchStatement
+	168, // 10: proofline.v1.SignaturesPage.facts:type_name -> proofline.v1.IndexedEntry
+	78,  // 11: proofline.v1.BackupHead.former:type_name -> proofline.v1.FormerCheckpoint
+	168, // 12: proofline.v1.BackupHead.registrations:type_name -> proofline.v1.IndexedEntry
+	169, // 13: proofline.v1.OpenLaneRequest.open:type_name -> proofline.v1.SignedOpenLane
+	22,  // 14: proofline.v1.OpenLaneResponse.last:type_name -> proofline.v1.LaneHead
+	170, // 15: proofline.v1.AppendRequest.batch:type_name -> proofline.v1.Batch
+	25,  // 16: proofline.v1.AppendResponse.events:type_name -> proofline.v1.EventReceipt
+	171, // 17: proofline.v1.EventReceipt.verdict:type_name -> proofline.v1.Verdict
+	172, // 18: proofline.v1.EventReceipt.rejection:type_name -> proofline.v1.RejectionReason
+	173, // 19: proofline.v1.EventReceipt.findings:type_name -> proofline.v1.Finding
+	174, // 20: proofline.v1.EventReceipt.token:type_name -> proofline.v1.TokenGrant
+	170, // 21: proofline.v1.ProposeRequest.batch:type_name -> proofline.v1.Batch
+	171, // 22: proofline.v1.ProposeResponse.verdict:type_name -> proofline.v1.Verdict
+	172, // 23: proofline.v1.ProposeResponse.rejection:type_name -> proofline.v1.RejectionReason
+	173, // 24: proofline.v1.ProposeResponse.findings:type_name -> proofline.v1.Finding
+	174, // 25: proofline.v1.ProposeResponse.token:type_name -> proofline.v1.TokenGrant
+	175, // 26: proofline.v1.CheckTokenResponse.refusal:type_name -> proofline.v1.TokenRefusal
+	32,  // 27: proofline.v1.ListTokenKeysResponse.keys:type_name -> proofline.v1.RegisteredTokenKey
+	176, // 28: proofline.v1.RegisteredTokenKey.registration:type_name -> proofline.v1.RegisterTokenKey
 	0,   // 29: proofline.v1.AwaitApprovalsResponse.states:type_name -> proofline.v1.ApprovalState
-	38,  // 30: proofline.v1.GetRulesResponse.rule_set:type_name -> proofline.v1.RuleSetSummary
-	38,  // 31: proofline.v1.GetRulesResponse.activations:type_name -> proofline.v1.RuleSetSummary
-	172, // 32: proofline.v1.GetRulesResponse.bundle:type_name -> proofline.v1.RuleBundle
-	41,  // 33: proofline.v1.ListApprovalsResponse.approvals:type_name -> proofline.v1.Approval
-	173, // 34: proofline.v1.Approval.requester:type_name -> proofline.v1.Principal
-	166, // 35: proofline.v1.Approval.verdict:type_name -> proofline.v1.Verdict
-	174, // 36: proofline.v1.Approval.intent:type_name -> proofline.v1.ActionIntent
-	175, // 37: proofline.v1.Approval.payloads:type_name -> proofline.v1.Commitment
-	176, // 38: proofline.v1.Approval.provenance:type_name -> proofline.v1.Provenance
-	42,  // 39: proofline.v1.Approval.resolution:type_name -> proofline.v1.OperatorDecision
-	42,  // 40: proofline.v1.Approval.withdrawal:type_name -> proofline.v1.OperatorDecision
-	45,  // 41: proofline.v1.ListUnresolvedResponse.intents:type_name -> proofline.v1.UnresolvedIntent
-	48,  // 42: proofline.v1.ListIncidentsResponse.incidents:type_name -> proofline.v1.IncidentSummary
-	177, // 43: proofline.v1.IncidentSummary.severity:type_name -> proofline.v1.Severity
-	49,  // 44: proofline.v1.IncidentSummary.steps:type_name -> proofline.v1.IncidentStep
-	178, // 45: proofline.v1.IncidentSummary.cause:type_name -> proofline.v1.IncidentCause
-	179, // 46: proofline.v1.IncidentSummary.next:type_name -> proofline.v1.IncidentStage
-	179, // 47: proofline.v1.IncidentStep.stage:type_name -> proofline.v1.IncidentStage
-	52,  // 48: proofline.v1.ListHoldsResponse.holds:type_name -> proofline.v1.HoldSummary
-	180, // 49: proofline.v1.HoldSummary.target:type_name -> proofline.v1.Target
-	181, // 50: proofline.v1.ListPurposesResponse.purposes:type_name -> proofline.v1.DeclarePurpose
-	57,  // 51: proofline.v1.ListServersResponse.servers:type_name -> proofline.v1.ServerSummary
-	182, // 52: proofline.v1.ServerSummary.registration:type_name -> proofline.v1.RegisterServer
-	60,  // 53: proofline.v1.ListToolsResponse.tools:type_name -> proofline.v1.ToolSummary
-	21,  // 54: proofline.v1.GetCollectorHeadResponse.last:type_name -> proofline.v1.LaneHead
-	183, // 55: proofline.v1.GetCollectorHeadResponse.registration:type_name -> proofline.v1.RegisterCollector
-	64,  // 56: proofline.v1.FindEventsRequest.events:type_name -> proofline.v1.EventName
-	184, // 57: proofline.v1.GetSessionBindingRequest.vantage:type_name -> proofline.v1.Vantage
-	173, // 58: proofline.v1.GetSessionBindingResponse.initiator:type_name -> proofline.v1.Principal
-	70,  // 59: proofline.v1.ListErasuresResponse.erasures:type_name -> proofline.v1.ErasureSummary
-	73,  // 60: proofline.v1.GetCheckpointResponse.former:type_name -> proofline.v1.FormerCheckpoint
-	81,  // 61: proofline.v1.ListSessionsResponse.sessions:type_name -> proofline.v1.SessionSummary
-	173, // 62: proofline.v1.SessionSummary.initiator:type_name -> proofline.v1.Principal
-	81,  // 63: proofline.v1.ListSessionResponse.session:type_name -> proofline.v1.SessionSummary
-	185, // 64: proofline.v1.ListSessionResponse.members:type_name -> proofline.v1.SessionMember
-	162, // 65: proofline.v1.ListSessionResponse.statements:type_name -> proofline.v1.BatchStatement
-	158, // 66: proofline.v1.ListSessionResponse.last:type_name -> proofline.v1.ProvenEntry
-	158, // 67: proofline.v1.ProveOwnEntryResponse.entry:type_name -> proofline.v1.ProvenEntry
-	186, // 68: proofline.v1.GetSessionProofResponse.proof:type_name -> proofline.v1.SessionProof
-	187, // 69: proofline.v1.TraceLineageRequest.question:type_name -> proofline.v1.LineageQuestion
-	159, // 70: proofline.v1.TraceLineageRequest.kind:type_name -> proofline.v1.AccessKind
-	158, // 71: proofline.v1.GetRegistrationsResponse.registrations:type_name -> proofline.v1.ProvenEntry
-	188, // 72: proofline.v1.SubmitCommandRequest.command:type_name -> proofline.v1.SignedCommand
-	189, // 73: proofline.v1.ListAgentsRequest.state:type_name -> proofline.v1.AgentState
-	101, // 74: proofline.v1.ListAgentsResponse.agents:type_name -> proofline.v1.AgentSummary
-	189, // 75: proofline.v1.AgentSummary.state:type_name -> proofline.v1.AgentState
-	190, // 76: proofline.v1.AgentSummary.deployment:type_name -> proofline.v1.Deployment
-	104, // 77: proofline.v1.ListCollectorsResponse.collectors:type_name -> proofline.v1.CollectorSummary
-	183, // 78: proofline.v1.CollectorSummary.registration:type_name -> proofline.v1.RegisterCollector
-	107, // 79: proofline.v1.ListOperatorsResponse.operators:type_name -> proofline.v1.OperatorSummary
-	191, // 80: proofline.v1.OperatorSummary.operator:type_name -> proofline.v1.OperatorKey
-	192, // 81: proofline.v1.OperatorSummary.passkeys:type_name -> proofline.v1.RegisterPasskey
-	160, // 82: proofline.v1.ListGrantsResponse.grants:type_name -> proofline.v1.RoleGrant
-	116, // 83: proofline.v1.ClusterStatusResponse.nodes:type_name -> proofline.v1.NodeStatus
-	113, // 84: proofline.v1.ClusterStatusResponse.redundancy:type_name -> proofline.v1.Redundancy
-	112, // 85: proofline.v1.ClusterStatusResponse.clients:type_name -> proofline.v1.ClientStatus
-	193, // 86: proofline.v1.ClientStatus.roles:type_name -> proofline.v1.Role
-	114, // 87: proofline.v1.Redundancy.ended_logs:type_name -> proofline.v1.EndedLogCopies
-	2,   // 88: proofline.v1.NodeStatus.role:type_name -> proofline.v1.NodeRole
-	122, // 89: proofline.v1.NodeStatus.payloads:type_name -> proofline.v1.PayloadProgress
-	121, // 90: proofline.v1.NodeStatus.unreached:type_name -> proofline.v1.Unreached
-	120, // 91: proofline.v1.NodeStatus.ending:type_name -> proofline.v1.EndingCertificate
-	119, // 92: proofline.v1.NodeStatus.diverged:type_name -> proofline.v1.Divergence
-	118, // 93: proofline.v1.NodeStatus.problems:type_name -> proofline.v1.HealthProblem
-	117, // 94: proofline.v1.NodeStatus.backups:type_name -> proofline.v1.BackupRecord
-	1,   // 95: proofline.v1.HealthProblem.effect:type_name -> proofline.v1.HealthEffect
-	123, // 96: proofline.v1.PayloadProgress.reached:type_name -> proofline.v1.PayloadReached
-	125, // 97: proofline.v1.ChangeMembershipRequest.add:type_name -> proofline.v1.Member
-	131, // 98: proofline.v1.GetCertificatesResponse.certificates:type_name -> proofline.v1.Certificate
-	134, // 99: proofline.v1.ListContainmentsResponse.containments:type_name -> proofline.v1.ContainmentSummary
-	194, // 100: proofline.v1.ContainmentSummary.action:type_name -> proofline.v1.ContainmentAction
-	180, // 101: proofline.v1.ContainmentSummary.targets:type_name -> proofline.v1.Target
-	195, // 102: proofline.v1.ContainmentSummary.in_use:type_name -> proofline.v1.IdentityInUse
-	42,  // 103: proofline.v1.ContainmentSummary.order:type_name -> proofline.v1.OperatorDecision
-	42,  // 104: proofline.v1.ContainmentSummary.release:type_name -> proofline.v1.OperatorDecision
-	180, // 105: proofline.v1.GetContainmentStatusRequest.subjects:type_name -> proofline.v1.Target
-	137, // 106: proofline.v1.GetContainmentStatusResponse.statuses:type_name -> proofline.v1.ContainmentStatus
-	138, // 107: proofline.v1.ContainmentStatus.containments:type_name -> proofline.v1.CoveringContainment
-	194, // 108: proofline.v1.CoveringContainment.action:type_name -> proofline.v1.ContainmentAction
-	196, // 109: proofline.v1.WatchContainmentResponse.containment:type_name -> proofline.v1.Containment
-	143, // 110: proofline.v1.ListOutletsResponse.outlets:type_name -> proofline.v1.OutletStatus
-	197, // 111: proofline.v1.OutletStatus.outlet:type_name -> proofline.v1.Outlet
-	198, // 112: proofline.v1.OutletStatus.state:type_name -> proofline.v1.OutletState
-	199, // 113: proofline.v1.OutletStatus.last:type_name -> proofline.v1.OutletDelivery
-	144, // 114: proofline.v1.OutletStatus.nodes:type_name -> proofline.v1.OutletReadiness
-	147, // 115: proofline.v1.ListDeliveriesResponse.deliveries:type_name -> proofline.v1.RecordedDelivery
-	148, // 116: proofline.v1.ListDeliveriesResponse.pending:type_name -> proofline.v1.PendingDelivery
-	199, // 117: proofline.v1.RecordedDelivery.delivery:type_name -> proofline.v1.OutletDelivery
-	200, // 118: proofline.v1.PendingDelivery.signal:type_name -> proofline.v1.Signal
-	134, // 119: proofline.v1.AfterContainmentResponse.containment:type_name -> proofline.v1.ContainmentSummary
-	151, // 120: proofline.v1.AfterContainmentResponse.entries:type_name -> proofline.v1.AfterEntry
-	152, // 121: proofline.v1.AfterEntry.carried_out:type_name -> proofline.v1.DeniedAction
-	152, // 122: proofline.v1.AfterEntry.ended:type_name -> proofline.v1.DeniedAction
-	184, // 123: proofline.v1.GetCallRequest.vantage:type_name -> proofline.v1.Vantage
-	174, // 124: proofline.v1.GetCallRequest.intent:type_name -> proofline.v1.ActionIntent
-	155, // 125: proofline.v1.GetCallResponse.calls:type_name -> proofline.v1.LoggedCall
-	3,   // 126: proofline.v1.LoggedCall.state:type_name -> proofline.v1.CallState
-	19,  // 127: proofline.v1.Ingest.OpenLane:input_type -> proofline.v1.OpenLaneRequest
-	22,  // 128: proofline.v1.Ingest.Append:input_type -> proofline.v1.AppendRequest
-	25,  // 129: proofline.v1.Ingest.Propose:input_type -> proofline.v1.ProposeRequest
-	32,  // 130: proofline.v1.Ingest.AwaitApprovals:input_type -> proofline.v1.AwaitApprovalsRequest
-	22,  // 131: proofline.v1.Ingest.AppendStream:input_type -> proofline.v1.AppendRequest
-	61,  // 132: proofline.v1.Ingest.GetCollectorHead:input_type -> proofline.v1.GetCollectorHeadRequest
-	66,  // 133: proofline.v1.Ingest.GetSessionBinding:input_type -> proofline.v1.GetSessionBindingRequest
-	68,  // 134: proofline.v1.Ingest.ListErasures:input_type -> proofline.v1.ListErasuresRequest
-	63,  // 135: proofline.v1.Ingest.FindEvents:input_type -> proofline.v1.FindEventsRequest
-	27,  // 136: proofline.v1.Ingest.CheckToken:input_type -> proofline.v1.CheckTokenRequest
-	153, // 137: proofline.v1.Ingest.GetCall:input_type -> proofline.v1.GetCallRequest
-	71,  // 138: proofline.v1.Audit.GetCheckpoint:input_type -> proofline.v1.GetCheckpointRequest
-	74,  // 139: proofline.v1.Audit.WatchCheckpoints:input_type -> proofline.v1.WatchCheckpointsRequest
-	75,  // 140: proofline.v1.Audit.GetEntry:input_type -> proofline.v1.GetEntryRequest
-	77,  // 141: proofline.v1.Audit.ReadEntries:input_type -> proofline.v1.ReadEntriesRequest
-	79,  // 142: proofline.v1.Audit.ListSessions:input_type -> proofline.v1.ListSessionsRequest
-	82,  // 143: proofline.v1.Audit.ListSession:input_type -> proofline.v1.ListSessionRequest
-	84,  // 144: proofline.v1.Audit.GetInclusionProof:input_type -> proofline.v1.GetInclusionProofRequest
-	86,  // 145: proofline.v1.Audit.ProveOwnEntry:input_type -> proofline.v1.ProveOwnEntryRequest
-	88,  // 146: proofline.v1.Audit.GetReceipt:input_type -> proofline.v1.GetReceiptRequest
-	90,  // 147: proofline.v1.Audit.GetConsistencyProof:input_type -> proofline.v1.GetConsistencyProofRequest
-	92,  // 148: proofline.v1.Audit.GetSessionProof:input_type -> proofline.v1.GetSessionProofRequest
-	34,  // 149: proofline.v1.Audit.GetFacts:input_type -> proofline.v1.GetFactsRequest
-	95,  // 150: proofline.v1.Audit.GetRegistrations:input_type -> proofline.v1.GetRegistrationsRequest
-	94,  // 151: proofline.v1.Audit.TraceLineage:input_type -> proofline.v1.TraceLineageRequest
-	201, // 152: proofline.v1.Audit.ReadTenantRecord:input_type -> proofline.v1.ReadTenantRecordRequest
-	202, // 153: proofline.v1.Audit.ListAttestations:input_type -> proofline.v1.ListAttestationsRequest
-	4,   // 154: proofline.v1.Logs.ListLogs:input_type -> proofline.v1.ListLogsRequest
-	7,   // 155: proofline.v1.Logs.PrepareSuccessor:input_type -> proofline.v1.PrepareSuccessorRequest
-	10,  // 156: proofline.v1.Logs.AdmitReader:input_type -> proofline.v1.AdmitReaderRequest
-	12,  // 157: proofline.v1.Logs.ProveRows:input_type -> proofline.v1.ProveRowsRequest
-	14,  // 158: proofline.v1.Logs.BeginBackup:input_type -> proofline.v1.BeginBackupRequest
-	16,  // 159: proofline.v1.Logs.ReadSignatures:input_type -> proofline.v1.ReadSignaturesRequest
-	97,  // 160: proofline.v1.Control.SubmitCommand:input_type -> proofline.v1.SubmitCommandRequest
-	99,  // 161: proofline.v1.Control.ListAgents:input_type -> proofline.v1.ListAgentsRequest
-	102, // 162: proofline.v1.Control.ListCollectors:input_type -> proofline.v1.ListCollectorsRequest
-	110, // 163: proofline.v1.Control.ClusterStatus:input_type -> proofline.v1.ClusterStatusRequest
-	36,  // 164: proofline.v1.Control.GetRules:input_type -> proofline.v1.GetRulesRequest
-	39,  // 165: proofline.v1.Control.ListApprovals:input_type -> proofline.v1.ListApprovalsRequest
-	43,  // 166: proofline.v1.Control.ListUnresolved:input_type -> proofline.v1.ListUnresolvedRequest
-	55,  // 167: proofline.v1.Control.ListServers:input_type -> proofline.v1.ListServersRequest
-	58,  // 168: proofline.v1.Control.ListTools:input_type -> proofline.v1.ListToolsRequest
-	53,  // 169: proofline.v1.Control.ListPurposes:input_type -> proofline.v1.ListPurposesRequest
-	46,  // 170: proofline.v1.Control.ListIncidents:input_type -> proofline.v1.ListIncidentsRequest
-	50,  // 171: proofline.v1.Control.ListHolds:input_type -> proofline.v1.ListHoldsRequest
-	132, // 172: proofline.v1.Control.ListContainments:input_type -> proofline.v1.ListContainmentsRequest
-	135, // 173: proofline.v1.Control.GetContainmentStatus:input_type -> proofline.v1.GetContainmentStatusRequest
-	139, // 174: proofline.v1.Control.WatchContainment:input_type -> proofline.v1.WatchContainmentRequest
-	141, // 175: proofline.v1.Control.ListOutlets:input_type -> proofline.v1.ListOutletsRequest
-	145, // 176: proofline.v1.Control.ListDeliveries:input_type -> proofline.v1.ListDeliveriesRequest
-	149, // 177: proofline.v1.Control.AfterContainment:input_type -> proofline.v1.AfterContainmentRequest
-	105, // 178: proofline.v1.Control.ListOperators:input_type -> proofline.v1.ListOperatorsRequest
-	108, // 179: proofline.v1.Control.ListGrants:input_type -> proofline.v1.ListGrantsRequest
-	124, // 180: proofline.v1.Control.ChangeMembership:input_type -> proofline.v1.ChangeMembershipRequest
-	127, // 181: proofline.v1.Control.PutCertificates:input_type -> proofline.v1.PutCertificatesRequest
-	129, // 182: proofline.v1.Control.GetCertificates:input_type -> proofline.v1.GetCertificatesRequest
-	29,  // 183: proofline.v1.Control.ListTokenKeys:input_type -> proofline.v1.ListTokenKeysRequest
-	20,  // 184: proofline.v1.Ingest.OpenLane:output_type -> proofline.v1.OpenLaneResponse
-	23,  // 185: proofline.v1.Ingest.Append:output_type -> proofline.v1.AppendResponse
-	26,  // 186: proofline.v1.Ingest.Propose:output_type -> proofline.v1.ProposeResponse
-	33,  // 187: proofline.v1.Ingest.AwaitApprovals:output_type -> proofline.v1.AwaitApprovalsResponse
-	23,  // 188: proofline.v1.Ingest.AppendStream:output_type -> proofline.v1.AppendResponse
-	62,  // 189: proofline.v1.Ingest.GetCollectorHead:output_type -> proofline.v1.GetCollectorHeadResponse
-	67,  // 190: proofline.v1.Ingest.GetSessionBinding:output_type -> proofline.v1.GetSessionBindingResponse
-	69,  // 191: proofline.v1.Ingest.ListErasures:output_type -> proofline.v1.ListErasuresResponse
-	65,  // 192: proofline.v1.Ingest.FindEvents:output_type -> proofline.v1.FindEventsResponse
-	28,  // 193: proofline.v1.Ingest.CheckToken:output_type -> proofline.v1.CheckTokenResponse
-	154, // 194: proofline.v1.Ingest.GetCall:output_type -> proofline.v1.GetCallResponse
-	72,  // 195: proofline.v1.Audit.GetCheckpoint:output_type -> proofline.v1.GetCheckpointResponse
-	72,  // 196: proofline.v1.Audit.WatchCheckpoints:output_type -> proofline.v1.GetCheckpointResponse
-	76,  // 197: proofline.v1.Audit.GetEntry:output_type -> proofline.v1.GetEntryResponse
-	78,  // 198: proofline.v1.Audit.ReadEntries:output_type -> proofline.v1.ReadEntriesResponse
-	80,  // 199: proofline.v1.Audit.ListSessions:output_type -> proofline.v1.ListSessionsResponse
-	83,  // 200: proofline.v1.Audit.ListSession:output_type -> proofline.v1.ListSessionResponse
-	85,  // 201: proofline.v1.Audit.GetInclusionProof:output_type -> proofline.v1.GetInclusionProofResponse
-	87,  // 202: proofline.v1.Audit.ProveOwnEntry:output_type -> proofline.v1.ProveOwnEntryResponse
-	89,  // 203: proofline.v1.Audit.GetReceipt:output_type -> proofline.v1.GetReceiptResponse
-	91,  // 204: proofline.v1.Audit.GetConsistencyProof:output_type -> proofline.v1.GetConsistencyProofResponse
-	93,  // 205: proofline.v1.Audit.GetSessionProof:output_type -> proofline.v1.GetSessionProofResponse
-	35,  // 206: proofline.v1.Audit.GetFacts:output_type -> proofline.v1.GetFactsResponse
-	96,  // 207: proofline.v1.Audit.GetRegistrations:output_type -> proofline.v1.GetRegistrationsResponse
-	203, // 208: proofline.v1.Audit.TraceLineage:output_type -> proofline.v1.LineagePage
-	204, // 209: proofline.v1.Audit.ReadTenantRecord:output_type -> proofline.v1.TenantRecordPage
-	205, // 210: proofline.v1.Audit.ListAttestations:output_type -> proofline.v1.ListAttestationsResponse
-	5,   // 211: proofline.v1.Logs.ListLogs:output_type -> proofline.v1.ListLogsResponse
-	8,   // 212: proofline.v1.Logs.PrepareSuccessor:output_type -> proofline.v1.PrepareSuccessorResponse
-	11,  // 213: proofline.v1.Logs.AdmitReader:output_type -> proofline.v1.AdmitReaderResponse
-	13,  // 214: proofline.v1.Logs.ProveRows:output_type -> proofline.v1.ProveRowsResponse
-	15,  // 215: proofline.v1.Logs.BeginBackup:output_type -> proofline.v1.BeginBackupResponse
-	17,  // 216: proofline.v1.Logs.ReadSignatures:output_type -> proofline.v1.SignaturesPage
-	98,  // 217: proofline.v1.Control.SubmitCommand:output_type -> proofline.v1.SubmitCommandResponse
-	100, // 218: proofline.v1.Control.ListAgents:output_type -> proofline.v1.ListAgentsResponse
-	103, // 219: proofline.v1.Control.ListCollectors:output_type -> proofline.v1.ListCollectorsResponse
-	111, // 220: proofline.v1.Control.ClusterStatus:output_type -> proofline.v1.ClusterStatusResponse
-	37,  // 221: proofline.v1.Control.GetRules:output_type -> proofline.v1.GetRulesResponse
-	40,  // 222: proofline.v1.Control.ListApprovals:output_type -> proofline.v1.ListApprovalsResponse
-	44,  // 223: proofline.v1.Control.ListUnresolved:output_type -> proofline.v1.ListUnresolvedResponse
-	56,  // 224: proofline.v1.Control.ListServers:output_type -> proofline.v1.ListServersResponse
-	59,  // 225: proofline.v1.Control.ListTools:output_type -> proofline.v1.ListToolsResponse
-	54,  // 226: proofline.v1.Control.ListPurposes:output_type -> proofline.v1.ListPurposesResponse
-	47,  // 227: proofline.v1.Control.ListIncidents:output_type -> proofline.v1.ListIncidentsResponse
-	51,  // 228: proofline.v1.Control.ListHolds:output_type -> proofline.v1.ListHoldsResponse
-	133, // 229: proofline.v1.Control.ListContainments:output_type -> proofline.v1.ListContainmentsResponse
-	136, // 230: proofline.v1.Control.GetContainmentStatus:output_type -> proofline.v1.GetContainmentStatusResponse
-	140, // 231: proofline.v1.Control.WatchContainment:output_type -> proofline.v1.WatchContainmentResponse
-	142, // 232: proofline.v1.Control.ListOutlets:output_type -> proofline.v1.ListOutletsResponse
-	146, // 233: proofline.v1.Control.ListDeliveries:output_type -> proofline.v1.ListDeliveriesResponse
-	150, // 234: proofline.v1.Control.AfterContainment:output_type -> proofline.v1.AfterContainmentResponse
-	106, // 235: proofline.v1.Control.ListOperators:output_type -> proofline.v1.ListOperatorsResponse
-	109, // 236: proofline.v1.Control.ListGrants:output_type -> proofline.v1.ListGrantsResponse
-	126, // 237: proofline.v1.Control.ChangeMembership:output_type -> proofline.v1.ChangeMembershipResponse
-	128, // 238: proofline.v1.Control.PutCertificates:output_type -> proofline.v1.PutCertificatesResponse
-	130, // 239: proofline.v1.Control.GetCertificates:output_type -> proofline.v1.GetCertificatesResponse
-	30,  // 240: proofline.v1.Control.ListTokenKeys:output_type -> proofline.v1.ListTokenKeysResponse
-	184, // [184:241] is the sub-list for method output_type
-	127, // [127:184] is the sub-list for method input_type
-	127, // [127:127] is the sub-list for extension type_name
-	127, // [127:127] is the sub-list for extension extendee
-	0,   // [0:127] is the sub-list for field type_name
+	40,  // 30: proofline.v1.GetRulesResponse.rule_set:type_name -> proofline.v1.RuleSetSummary
+	40,  // 31: proofline.v1.GetRulesResponse.activations:type_name -> proofline.v1.RuleSetSummary
+	177, // 32: proofline.v1.GetRulesResponse.bundle:type_name -> proofline.v1.RuleBundle
+	39,  // 33: proofline.v1.GetRulesResponse.exceptions:type_name -> proofline.v1.TenantExceptions
+	43,  // 34: proofline.v1.ListApprovalsResponse.approvals:type_name -> proofline.v1.Approval
+	178, // 35: proofline.v1.Approval.requester:type_name -> proofline.v1.Principal
+	171, // 36: proofline.v1.Approval.verdict:type_name -> proofline.v1.Verdict
+	179, // 37: proofline.v1.Approval.intent:type_name -> proofline.v1.ActionIntent
+	180, // 38: proofline.v1.Approval.payloads:type_name -> proofline.v1.Commitment
+	181, // 39: proofline.v1.Approval.provenance:type_name -> proofline.v1.Provenance
+	44,  // 40: proofline.v1.Approval.resolution:type_name -> proofline.v1.OperatorDecision
+	44,  // 41: proofline.v1.Approval.withdrawal:type_name -> proofline.v1.OperatorDecision
+	47,  // 42: proofline.v1.ListUnresolvedResponse.intents:type_name -> proofline.v1.UnresolvedIntent
+	50,  // 43: proofline.v1.ListIncidentsResponse.incidents:type_name -> proofline.v1.IncidentSummary
+	182, // 44: proofline.v1.IncidentSummary.severity:type_name -> proofline.v1.Severity
+	51,  // 45: proofline.v1.IncidentSummary.steps:type_name -> proofline.v1.IncidentStep
+	183, // 46: proofline.v1.IncidentSummary.cause:type_name -> proofline.v1.IncidentCause
+	184, // 47: proofline.v1.IncidentSummary.next:type_name -> proofline.v1.IncidentStage
+	184, // 48: proofline.v1.IncidentStep.stage:type_name -> proofline.v1.IncidentStage
+	54,  // 49: proofline.v1.PseudonymKeyList.keys:type_name -> proofline.v1.ListedKey
+	57,  // 50: proofline.v1.ListHoldsResponse.holds:type_name -> proofline.v1.HoldSummary
+	185, // 51: proofline.v1.HoldSummary.target:type_name -> proofline.v1.Target
+	186, // 52: proofline.v1.ListPurposesResponse.purposes:type_name -> proofline.v1.DeclarePurpose
+	62,  // 53: proofline.v1.ListServersResponse.servers:type_name -> proofline.v1.ServerSummary
+	187, // 54: proofline.v1.ServerSummary.registration:type_name -> proofline.v1.RegisterServer
+	65,  // 55: proofline.v1.ListToolsResponse.tools:type_name -> proofline.v1.ToolSummary
+	22,  // 56: proofline.v1.GetCollectorHeadResponse.last:type_name -> proofline.v1.LaneHead
+	188, // 57: proofline.v1.GetCollectorHeadResponse.registration:type_name -> proofline.v1.RegisterCollector
+	53,  // 58: proofline.v1.GetCollectorHeadResponse.pseudonym_keys:type_name -> proofline.v1.PseudonymKeyList
+	69,  // 59: proofline.v1.FindEventsRequest.events:type_name -> proofline.v1.EventName
+	189, // 60: proofline.v1.GetSessionBindingRequest.vantage:type_name -> proofline.v1.Vantage
+	178, // 61: proofline.v1.GetSessionBindingResponse.initiator:type_name -> proofline.v1.Principal
+	75,  // 62: proofline.v1.ListErasuresResponse.erasures:type_name -> proofline.v1.ErasureSummary
+	78,  // 63: proofline.v1.GetCheckpointResponse.former:type_name -> proofline.v1.FormerCheckpoint
+	86,  // 64: proofline.v1.ListSessionsResponse.sessions:type_name -> proofline.v1.SessionSummary
+	178, // 65: proofline.v1.SessionSummary.initiator:type_name -> proofline.v1.Principal
+	86,  // 66: proofline.v1.ListSessionResponse.session:type_name -> proofline.v1.SessionSummary
+	190, // 67: proofline.v1.ListSessionResponse.members:type_name -> proofline.v1.SessionMember
+	167, // 68: proofline.v1.ListSessionResponse.statements:type_name -> proofline.v1.BatchStatement
+	163, // 69: proofline.v1.ListSessionResponse.last:type_name -> proofline.v1.ProvenEntry
+	163, // 70: proofline.v1.ProveOwnEntryResponse.entry:type_name -> proofline.v1.ProvenEntry
+	191, // 71: proofline.v1.GetSessionProofResponse.proof:type_name -> proofline.v1.SessionProof
+	192, // 72: proofline.v1.TraceLineageRequest.question:type_name -> proofline.v1.LineageQuestion
+	164, // 73: proofline.v1.TraceLineageRequest.kind:type_name -> proofline.v1.AccessKind
+	163, // 74: proofline.v1.GetRegistrationsResponse.registrations:type_name -> proofline.v1.ProvenEntry
+	193, // 75: proofline.v1.SubmitCommandRequest.command:type_name -> proofline.v1.SignedCommand
+	194, // 76: proofline.v1.ListAgentsRequest.state:type_name -> proofline.v1.AgentState
+	106, // 77: proofline.v1.ListAgentsResponse.agents:type_name -> proofline.v1.AgentSummary
+	194, // 78: proofline.v1.AgentSummary.state:type_name -> proofline.v1.AgentState
+	195, // 79: proofline.v1.AgentSummary.deployment:type_name -> proofline.v1.Deployment
+	109, // 80: proofline.v1.ListCollectorsResponse.collectors:type_name -> proofline.v1.CollectorSummary
+	188, // 81: proofline.v1.CollectorSummary.registration:type_name -> proofline.v1.RegisterCollector
+	112, // 82: proofline.v1.ListOperatorsResponse.operators:type_name -> proofline.v1.OperatorSummary
+	196, // 83: proofline.v1.OperatorSummary.operator:type_name -> proofline.v1.OperatorKey
+	197, // 84: proofline.v1.OperatorSummary.passkeys:type_name -> proofline.v1.RegisterPasskey
+	165, // 85: proofline.v1.ListGrantsResponse.grants:type_name -> proofline.v1.RoleGrant
+	121, // 86: proofline.v1.ClusterStatusResponse.nodes:type_name -> proofline.v1.NodeStatus
+	118, // 87: proofline.v1.ClusterStatusResponse.redundancy:type_name -> proofline.v1.Redundancy
+	117, // 88: proofline.v1.ClusterStatusResponse.clients:type_name -> proofline.v1.ClientStatus
+	198, // 89: proofline.v1.ClientStatus.roles:type_name -> proofline.v1.Role
+	119, // 90: proofline.v1.Redundancy.ended_logs:type_name -> proofline.v1.EndedLogCopies
+	1,   // 91: proofline.v1.Redundancy.last_backup_content:type_name -> proofline.v1.BackupContent
+	3,   // 92: proofline.v1.NodeStatus.role:type_name -> proofline.v1.NodeRole
+	127, // 93: proofline.v1.NodeStatus.payloads:type_name -> proofline.v1.PayloadProgress
+	126, // 94: proofline.v1.NodeStatus.unreached:type_name -> proofline.v1.Unreached
+	125, // 95: proofline.v1.NodeStatus.ending:type_name -> proofline.v1.EndingCertificate
+	124, // 96: proofline.v1.NodeStatus.diverged:type_name -> proofline.v1.Divergence
+	123, // 97: proofline.v1.NodeStatus.problems:type_name -> proofline.v1.HealthProblem
+	122, // 98: proofline.v1.NodeStatus.backups:type_name -> proofline.v1.BackupRecord
+	1,   // 99: proofline.v1.NodeStatus.last_backup_content:type_name -> proofline.v1.BackupContent
+	2,   // 100: proofline.v1.HealthProblem.effect:type_name -> proofline.v1.HealthEffect
+	128, // 101: proofline.v1.PayloadProgress.reached:type_name -> proofline.v1.PayloadReached
+	130, // 102: proofline.v1.ChangeMembershipRequest.add:type_name -> proofline.v1.Member
+	136, // 103: proofline.v1.GetCertificatesResponse.certificates:type_name -> proofline.v1.Certificate
+	139, // 104: proofline.v1.ListContainmentsResponse.containments:type_name -> proofline.v1.ContainmentSummary
+	199, // 105: proofline.v1.ContainmentSummary.action:type_name -> proofline.v1.ContainmentAction
+	185, // 106: proofline.v1.ContainmentSummary.targets:type_name -> proofline.v1.Target
+	200, // 107: proofline.v1.ContainmentSummary.in_use:type_name -> proofline.v1.IdentityInUse
+	44,  // 108: proofline.v1.ContainmentSummary.order:type_name -> proofline.v1.OperatorDecision
+	44,  // 109: proofline.v1.ContainmentSummary.release:type_name -> proofline.v1.OperatorDecision
+	185, // 110: proofline.v1.GetContainmentStatusRequest.subjects:type_name -> proofline.v1.Target
+	142, // 111: proofline.v1.GetContainmentStatusResponse.statuses:type_name -> proofline.v1.ContainmentStatus
+	143, // 112: proofline.v1.ContainmentStatus.containments:type_name -> proofline.v1.CoveringContainment
+	199, // 113: proofline.v1.CoveringContainment.action:type_name -> proofline.v1.ContainmentAction
+	201, // 114: proofline.v1.WatchContainmentResponse.containment:type_name -> proofline.v1.Containment
+	148, // 115: proofline.v1.ListOutletsResponse.outlets:type_name -> proofline.v1.OutletStatus
+	202, // 116: proofline.v1.OutletStatus.outlet:type_name -> proofline.v1.Outlet
+	203, // 117: proofline.v1.OutletStatus.state:type_name -> proofline.v1.OutletState
+	204, // 118: proofline.v1.OutletStatus.last:type_name -> proofline.v1.OutletDelivery
+	149, // 119: proofline.v1.OutletStatus.nodes:type_name -> proofline.v1.OutletReadiness
+	152, // 120: proofline.v1.ListDeliveriesResponse.deliveries:type_name -> proofline.v1.RecordedDelivery
+	153, // 121: proofline.v1.ListDeliveriesResponse.pending:type_name -> proofline.v1.PendingDelivery
+	204, // 122: proofline.v1.RecordedDelivery.delivery:type_name -> proofline.v1.OutletDelivery
+	205, // 123: proofline.v1.PendingDelivery.signal:type_name -> proofline.v1.Signal
+	139, // 124: proofline.v1.AfterContainmentResponse.containment:type_name -> proofline.v1.ContainmentSummary
+	156, // 125: proofline.v1.AfterContainmentResponse.entries:type_name -> proofline.v1.AfterEntry
+	157, // 126: proofline.v1.AfterEntry.carried_out:type_name -> proofline.v1.DeniedAction
+	157, // 127: proofline.v1.AfterEntry.ended:type_name -> proofline.v1.DeniedAction
+	189, // 128: proofline.v1.GetCallRequest.vantage:type_name -> proofline.v1.Vantage
+	179, // 129: proofline.v1.GetCallRequest.intent:type_name -> proofline.v1.ActionIntent
+	160, // 130: proofline.v1.GetCallResponse.calls:type_name -> proofline.v1.LoggedCall
+	4,   // 131: proofline.v1.LoggedCall.state:type_name -> proofline.v1.CallState
+	20,  // 132: proofline.v1.Ingest.OpenLane:input_type -> proofline.v1.OpenLaneRequest
+	23,  // 133: proofline.v1.Ingest.Append:input_type -> proofline.v1.AppendRequest
+	26,  // 134: proofline.v1.Ingest.Propose:input_type -> proofline.v1.ProposeRequest
+	33,  // 135: proofline.v1.Ingest.AwaitApprovals:input_type -> proofline.v1.AwaitApprovalsRequest
+	23,  // 136: proofline.v1.Ingest.AppendStream:input_type -> proofline.v1.AppendRequest
+	66,  // 137: proofline.v1.Ingest.GetCollectorHead:input_type -> proofline.v1.GetCollectorHeadRequest
+	71,  // 138: proofline.v1.Ingest.GetSessionBinding:input_type -> proofline.v1.GetSessionBindingRequest
+	73,  // 139: proofline.v1.Ingest.ListErasures:input_type -> proofline.v1.ListErasuresRequest
+	68,  // 140: proofline.v1.Ingest.FindEvents:input_type -> proofline.v1.FindEventsRequest
+	28,  // 141: proofline.v1.Ingest.CheckToken:input_type -> proofline.v1.CheckTokenRequest
+	158, // 142: proofline.v1.Ingest.GetCall:input_type -> proofline.v1.GetCallRequest
+	76,  // 143: proofline.v1.Audit.GetCheckpoint:input_type -> proofline.v1.GetCheckpointRequest
+	79,  // 144: proofline.v1.Audit.WatchCheckpoints:input_type -> proofline.v1.WatchCheckpointsRequest
+	80,  // 145: proofline.v1.Audit.GetEntry:input_type -> proofline.v1.GetEntryRequest
+	82,  // 146: proofline.v1.Audit.ReadEntries:input_type -> proofline.v1.ReadEntriesRequest
+	84,  // 147: proofline.v1.Audit.ListSessions:input_type -> proofline.v1.ListSessionsRequest
+	87,  // 148: proofline.v1.Audit.ListSession:input_type -> proofline.v1.ListSessionRequest
+	89,  // 149: proofline.v1.Audit.GetInclusionProof:input_type -> proofline.v1.GetInclusionProofRequest
+	91,  // 150: proofline.v1.Audit.ProveOwnEntry:input_type -> proofline.v1.ProveOwnEntryRequest
+	93,  // 151: proofline.v1.Audit.GetReceipt:input_type -> proofline.v1.GetReceiptRequest
+	95,  // 152: proofline.v1.Audit.GetConsistencyProof:input_type -> proofline.v1.GetConsistencyProofRequest
+	97,  // 153: proofline.v1.Audit.GetSessionProof:input_type -> proofline.v1.GetSessionProofRequest
+	35,  // 154: proofline.v1.Audit.GetFacts:input_type -> proofline.v1.GetFactsRequest
+	100, // 155: proofline.v1.Audit.GetRegistrations:input_type -> proofline.v1.GetRegistrationsRequest
+	99,  // 156: proofline.v1.Audit.TraceLineage:input_type -> proofline.v1.TraceLineageRequest
+	206, // 157: proofline.v1.Audit.ReadTenantRecord:input_type -> proofline.v1.ReadTenantRecordRequest
+	207, // 158: proofline.v1.Audit.ListAttestations:input_type -> proofline.v1.ListAttestationsRequest
+	5,   // 159: proofline.v1.Logs.ListLogs:input_type -> proofline.v1.ListLogsRequest
+	8,   // 160: proofline.v1.Logs.PrepareSuccessor:input_type -> proofline.v1.PrepareSuccessorRequest
+	11,  // 161: proofline.v1.Logs.AdmitReader:input_type -> proofline.v1.AdmitReaderRequest
+	13,  // 162: proofline.v1.Logs.ProveRows:input_type -> proofline.v1.ProveRowsRequest
+	15,  // 163: proofline.v1.Logs.BeginBackup:input_type -> proofline.v1.BeginBackupRequest
+	17,  // 164: proofline.v1.Logs.ReadSignatures:input_type -> proofline.v1.ReadSignaturesRequest
+	102, // 165: proofline.v1.Control.SubmitCommand:input_type -> proofline.v1.SubmitCommandRequest
+	104, // 166: proofline.v1.Control.ListAgents:input_type -> proofline.v1.ListAgentsRequest
+	107, // 167: proofline.v1.Control.ListCollectors:input_type -> proofline.v1.ListCollectorsRequest
+	115, // 168: proofline.v1.Control.ClusterStatus:input_type -> proofline.v1.ClusterStatusRequest
+	37,  // 169: proofline.v1.Control.GetRules:input_type -> proofline.v1.GetRulesRequest
+	41,  // 170: proofline.v1.Control.ListApprovals:input_type -> proofline.v1.ListApprovalsRequest
+	45,  // 171: proofline.v1.Control.ListUnresolved:input_type -> proofline.v1.ListUnresolvedRequest
+	60,  // 172: proofline.v1.Control.ListServers:input_type -> proofline.v1.ListServersRequest
+	63,  // 173: proofline.v1.Control.ListTools:input_type -> proofline.v1.ListToolsRequest
+	58,  // 174: proofline.v1.Control.ListPurposes:input_type -> proofline.v1.ListPurposesRequest
+	48,  // 175: proofline.v1.Control.ListIncidents:input_type -> proofline.v1.ListIncidentsRequest
+	55,  // 176: proofline.v1.Control.ListHolds:input_type -> proofline.v1.ListHoldsRequest
+	137, // 177: proofline.v1.Control.ListContainments:input_type -> proofline.v1.ListContainmentsRequest
+	140, // 178: proofline.v1.Control.GetContainmentStatus:input_type -> proofline.v1.GetContainmentStatusRequest
+	144, // 179: proofline.v1.Control.WatchContainment:input_type -> proofline.v1.WatchContainmentRequest
+	146, // 180: proofline.v1.Control.ListOutlets:input_type -> proofline.v1.ListOutletsRequest
+	150, // 181: proofline.v1.Control.ListDeliveries:input_type -> proofline.v1.ListDeliveriesRequest
+	154, // 182: proofline.v1.Control.AfterContainment:input_type -> proofline.v1.AfterContainmentRequest
+	110, // 183: proofline.v1.Control.ListOperators:input_type -> proofline.v1.ListOperatorsRequest
+	113, // 184: proofline.v1.Control.ListGrants:input_type -> proofline.v1.ListGrantsRequest
+	129, // 185: proofline.v1.Control.ChangeMembership:input_type -> proofline.v1.ChangeMembershipRequest
+	132, // 186: proofline.v1.Control.PutCertificates:input_type -> proofline.v1.PutCertificatesRequest
+	134, // 187: proofline.v1.Control.GetCertificates:input_type -> proofline.v1.GetCertificatesRequest
+	30,  // 188: proofline.v1.Control.ListTokenKeys:input_type -> proofline.v1.ListTokenKeysRequest
+	52,  // 189: proofline.v1.Control.ListPseudonymKeys:input_type -> proofline.v1.ListPseudonymKeysRequest
+	21,  // 190: proofline.v1.Ingest.OpenLane:output_type -> proofline.v1.OpenLaneResponse
+	24,  // 191: proofline.v1.Ingest.Append:output_type -> proofline.v1.AppendResponse
+	27,  // 192: proofline.v1.Ingest.Propose:output_type -> proofline.v1.ProposeResponse
+	34,  // 193: proofline.v1.Ingest.AwaitApprovals:output_type -> proofline.v1.AwaitApprovalsResponse
+	24,  // 194: proofline.v1.Ingest.AppendStream:output_type -> proofline.v1.AppendResponse
+	67,  // 195: proofline.v1.Ingest.GetCollectorHead:output_type -> proofline.v1.GetCollectorHeadResponse
+	72,  // 196: proofline.v1.Ingest.GetSessionBinding:output_type -> proofline.v1.GetSessionBindingResponse
+	74,  // 197: proofline.v1.Ingest.ListErasures:output_type -> proofline.v1.ListErasuresResponse
+	70,  // 198: proofline.v1.Ingest.FindEvents:output_type -> proofline.v1.FindEventsResponse
+	29,  // 199: proofline.v1.Ingest.CheckToken:output_type -> proofline.v1.CheckTokenResponse
+	159, // 200: proofline.v1.Ingest.GetCall:output_type -> proofline.v1.GetCallResponse
+	77,  // 201: proofline.v1.Audit.GetCheckpoint:output_type -> proofline.v1.GetCheckpointResponse
+	77,  // 202: proofline.v1.Audit.WatchCheckpoints:output_type -> proofline.v1.GetCheckpointResponse
+	81,  // 203: proofline.v1.Audit.GetEntry:output_type -> proofline.v1.GetEntryResponse
+	83,  // 204: proofline.v1.Audit.ReadEntries:output_type -> proofline.v1.ReadEntriesResponse
+	85,  // 205: proofline.v1.Audit.ListSessions:output_type -> proofline.v1.ListSessionsResponse
+	88,  // 206: proofline.v1.Audit.ListSession:output_type -> proofline.v1.ListSessionResponse
+	90,  // 207: proofline.v1.Audit.GetInclusionProof:output_type -> proofline.v1.GetInclusionProofResponse
+	92,  // 208: proofline.v1.Audit.ProveOwnEntry:output_type -> proofline.v1.ProveOwnEntryResponse
+	94,  // 209: proofline.v1.Audit.GetReceipt:output_type -> proofline.v1.GetReceiptResponse
+	96,  // 210: proofline.v1.Audit.GetConsistencyProof:output_type -> proofline.v1.GetConsistencyProofResponse
+	98,  // 211: proofline.v1.Audit.GetSessionProof:output_type -> proofline.v1.GetSessionProofResponse
+	36,  // 212: proofline.v1.Audit.GetFacts:output_type -> proofline.v1.GetFactsResponse
+	101, // 213: proofline.v1.Audit.GetRegistrations:output_type -> proofline.v1.GetRegistrationsResponse
+	208, // 214: proofline.v1.Audit.TraceLineage:output_type -> proofline.v1.LineagePage
+	209, // 215: proofline.v1.Audit.ReadTenantRecord:output_type -> proofline.v1.TenantRecordPage
+	210, // 216: proofline.v1.Audit.ListAttestations:output_type -> proofline.v1.ListAttestationsResponse
+	6,   // 217: proofline.v1.Logs.ListLogs:output_type -> proofline.v1.ListLogsResponse
+	9,   // 218: proofline.v1.Logs.PrepareSuccessor:output_type -> proofline.v1.PrepareSuccessorResponse
+	12,  // 219: proofline.v1.Logs.AdmitReader:output_type -> proofline.v1.AdmitReaderResponse
+	14,  // 220: proofline.v1.Logs.ProveRows:output_type -> proofline.v1.ProveRowsResponse
+	16,  // 221: proofline.v1.Logs.BeginBackup:output_type -> proofline.v1.BeginBackupResponse
+	18,  // 222: proofline.v1.Logs.ReadSignatures:output_type -> proofline.v1.SignaturesPage
+	103, // 223: proofline.v1.Control.SubmitCommand:output_type -> proofline.v1.SubmitCommandResponse
+	105, // 224: proofline.v1.Control.ListAgents:output_type -> proofline.v1.ListAgentsResponse
+	108, // 225: proofline.v1.Control.ListCollectors:output_type -> proofline.v1.ListCollectorsResponse
+	116, // 226: proofline.v1.Control.ClusterStatus:output_type -> proofline.v1.ClusterStatusResponse
+	38,  // 227: proofline.v1.Control.GetRules:output_type -> proofline.v1.GetRulesResponse
+	42,  // 228: proofline.v1.Control.ListApprovals:output_type -> proofline.v1.ListApprovalsResponse
+	46,  // 229: proofline.v1.Control.ListUnresolved:output_type -> proofline.v1.ListUnresolvedResponse
+	61,  // 230: proofline.v1.Control.ListServers:output_type -> proofline.v1.ListServersResponse
+	64,  // 231: proofline.v1.Control.ListTools:output_type -> proofline.v1.ListToolsResponse
+	59,  // 232: proofline.v1.Control.ListPurposes:output_type -> proofline.v1.ListPurposesResponse
+	49,  // 233: proofline.v1.Control.ListIncidents:output_type -> proofline.v1.ListIncidentsResponse
+	56,  // 234: proofline.v1.Control.ListHolds:output_type -> proofline.v1.ListHoldsResponse
+	138, // 235: proofline.v1.Control.ListContainments:output_type -> proofline.v1.ListContainmentsResponse
+	141, // 236: proofline.v1.Control.GetContainmentStatus:output_type -> proofline.v1.GetContainmentStatusResponse
+	145, // 237: proofline.v1.Control.WatchContainment:output_type -> proofline.v1.WatchContainmentResponse
+	147, // 238: proofline.v1.Control.ListOutlets:output_type -> proofline.v1.ListOutletsResponse
+	151, // 239: proofline.v1.Control.ListDeliveries:output_type -> proofline.v1.ListDeliveriesResponse
+	155, // 240: proofline.v1.Control.AfterContainment:output_type -> proofline.v1.AfterContainmentResponse
+	111, // 241: proofline.v1.Control.ListOperators:output_type -> proofline.v1.ListOperatorsResponse
+	114, // 242: proofline.v1.Control.ListGrants:output_type -> proofline.v1.ListGrantsResponse
+	131, // 243: proofline.v1.Control.ChangeMembership:output_type -> proofline.v1.ChangeMembershipResponse
+	133, // 244: proofline.v1.Control.PutCertificates:output_type -> proofline.v1.PutCertificatesResponse
+	135, // 245: proofline.v1.Control.GetCertificates:output_type -> proofline.v1.GetCertificatesResponse
+	31,  // 246: proofline.v1.Control.ListTokenKeys:output_type -> proofline.v1.ListTokenKeysResponse
+	53,  // 247: proofline.v1.Control.ListPseudonymKeys:output_type -> proofline.v1.PseudonymKeyList
+	190, // [190:248] is the sub-list for method output_type
+	132, // [132:190] is the sub-list for method input_type
+	132, // [132:132] is the sub-list for extension type_name
+	132, // [132:132] is the sub-list for extension extendee
+	0,   // [0:132] is the sub-list for field type_name
 }
 
 func init() { file_proofline_v1_api_proto_init() }
@@ -11679,15 +12077,15 @@ func file_proofline_v1_api_proto_init() {
 	file_proofline_v1_outlet_proto_init()
 	file_proofline_v1_passkey_proto_init()
 	file_proofline_v1_tenant_record_proto_init()
-	file_proofline_v1_api_proto_msgTypes[40].OneofWrappers = []any{}
-	file_proofline_v1_api_proto_msgTypes[63].OneofWrappers = []any{}
+	file_proofline_v1_api_proto_msgTypes[41].OneofWrappers = []any{}
+	file_proofline_v1_api_proto_msgTypes[67].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proofline_v1_api_proto_rawDesc), len(file_proofline_v1_api_proto_rawDesc)),
-			NumEnums:      4,
-			NumMessages:   152,
+			NumEnums:      5,
+			NumMessages:   156,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -1573,6 +1573,7 @@ const (
 	Control_PutCertificates_FullMethodName      = "/proofline.v1.Control/PutCertificates"
 	Control_GetCertificates_FullMethodName      = "/proofline.v1.Control/GetCertificates"
 	Control_ListTokenKeys_FullMethodName        = "/proofline.v1.Control/ListTokenKeys"
+	Control_ListPseudonymKeys_FullMethodName    = "/proofline.v1.Control/ListPseudonymKeys"
 )
 
 // ControlClient is the client API for Control service.
@@ -1623,6 +1624,8 @@ type ControlClient interface {
 	GetCertificates(ctx context.Context, in *GetCertificatesRequest, opts ...grpc.CallOption) (*GetCertificatesResponse, error)
 	// Lists the keys that may sign a tenant's access tokens. Not in release 0.3.0.
 	ListTokenKeys(ctx context.Context, in *ListTokenKeysRequest, opts ...grpc.CallOption) (*ListTokenKeysResponse, error)
+	// Lists the fingerprints of a tenant's pseudonym keys.
+	ListPseudonymKeys(ctx context.Context, in *ListPseudonymKeysRequest, opts ...grpc.CallOption) (*PseudonymKeyList, error)
 }
 
 type controlClient struct {
@@ -1882,6 +1885,16 @@ func (c *controlClient) ListTokenKeys(ctx context.Context, in *ListTokenKeysRequ
 	return out, nil
 }
 
+func (c *controlClient) ListPseudonymKeys(ctx context.Context, in *ListPseudonymKeysRequest, opts ...grpc.CallOption) (*PseudonymKeyList, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PseudonymKeyList)
+	err := c.cc.Invoke(ctx, Control_ListPseudonymKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ControlServer is the server API for Control service.
 // All implementations must embed UnimplementedControlServer
 // for forward compatibility.
@@ -1930,6 +1943,8 @@ type ControlServer interface {
 	GetCertificates(context.Context, *GetCertificatesRequest) (*GetCertificatesResponse, error)
 	// Lists the keys that may sign a tenant's access tokens. Not in release 0.3.0.
 	ListTokenKeys(context.Context, *ListTokenKeysRequest) (*ListTokenKeysResponse, error)
+	// Lists the fingerprints of a tenant's pseudonym keys.
+	ListPseudonymKeys(context.Context, *ListPseudonymKeysRequest) (*PseudonymKeyList, error)
 	mustEmbedUnimplementedControlServer()
 }
 
@@ -2011,6 +2026,9 @@ func (UnimplementedControlServer) GetCertificates(context.Context, *GetCertifica
 }
 func (UnimplementedControlServer) ListTokenKeys(context.Context, *ListTokenKeysRequest) (*ListTokenKeysResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTokenKeys not implemented")
+}
+func (UnimplementedControlServer) ListPseudonymKeys(context.Context, *ListPseudonymKeysRequest) (*PseudonymKeyList, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListPseudonymKeys not implemented")
 }
 func (UnimplementedControlServer) mustEmbedUnimplementedControlServer() {}
 func (UnimplementedControlServer) testEmbeddedByValue()                 {}
@@ -2458,6 +2476,24 @@ func _Control_ListTokenKeys_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_ListPseudonymKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListPseudonymKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ListPseudonymKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ListPseudonymKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ListPseudonymKeys(ctx, req.(*ListPseudonymKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Control_ServiceDesc is the grpc.ServiceDesc for Control service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2556,6 +2592,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListTokenKeys",
 			Handler:    _Control_ListTokenKeys_Handler,
+		},
+		{
+			MethodName: "ListPseudonymKeys",
+			Handler:    _Control_ListPseudonymKeys_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

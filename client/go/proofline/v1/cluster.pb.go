@@ -535,6 +535,7 @@ func (x *NodeClock) GetStepS() int64 {
 type FinishBackupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        *BackupRecord          `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"` // absent from releases up to 0.4.0
+	Content       BackupContent          `protobuf:"varint,2,opt,name=content,proto3,enum=proofline.v1.BackupContent" json:"content,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -574,6 +575,13 @@ func (x *FinishBackupRequest) GetRecord() *BackupRecord {
 		return x.Record
 	}
 	return nil
+}
+
+func (x *FinishBackupRequest) GetContent() BackupContent {
+	if x != nil {
+		return x.Content
+	}
+	return BackupContent_BACKUP_CONTENT_UNSPECIFIED
 }
 
 type FinishBackupResponse struct {
@@ -687,9 +695,10 @@ const file_proofline_v1_cluster_proto_rawDesc = "" +
 	"\tNodeClock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x15\n" +
-	"\x06step_s\x18\x03 \x01(\x12R\x05stepS\"I\n" +
+	"\x06step_s\x18\x03 \x01(\x12R\x05stepS\"\x80\x01\n" +
 	"\x13FinishBackupRequest\x122\n" +
-	"\x06record\x18\x01 \x01(\v2\x1a.proofline.v1.BackupRecordR\x06record\"\x16\n" +
+	"\x06record\x18\x01 \x01(\v2\x1a.proofline.v1.BackupRecordR\x06record\x125\n" +
+	"\acontent\x18\x02 \x01(\x0e2\x1b.proofline.v1.BackupContentR\acontent\"\x16\n" +
 	"\x14FinishBackupResponse\"5\n" +
 	"\x16ListLossReportsRequest\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId2\xd4\x05\n" +
@@ -738,8 +747,9 @@ var file_proofline_v1_cluster_proto_goTypes = []any{
 	(*Genesis)(nil),                    // 17: proofline.v1.Genesis
 	(*NodeKey)(nil),                    // 18: proofline.v1.NodeKey
 	(*BackupRecord)(nil),               // 19: proofline.v1.BackupRecord
-	(*GetRegistrationsResponse)(nil),   // 20: proofline.v1.GetRegistrationsResponse
-	(*LossReportList)(nil),             // 21: proofline.v1.LossReportList
+	(BackupContent)(0),                 // 20: proofline.v1.BackupContent
+	(*GetRegistrationsResponse)(nil),   // 21: proofline.v1.GetRegistrationsResponse
+	(*LossReportList)(nil),             // 22: proofline.v1.LossReportList
 }
 var file_proofline_v1_cluster_proto_depIdxs = []int32{
 	14, // 0: proofline.v1.RecentFactsPage.facts:type_name -> proofline.v1.IndexedEntry
@@ -750,27 +760,28 @@ var file_proofline_v1_cluster_proto_depIdxs = []int32{
 	18, // 5: proofline.v1.GetAdmissionInputsResponse.retired:type_name -> proofline.v1.NodeKey
 	10, // 6: proofline.v1.AcceptClockResponse.nodes:type_name -> proofline.v1.NodeClock
 	19, // 7: proofline.v1.FinishBackupRequest.record:type_name -> proofline.v1.BackupRecord
-	2,  // 8: proofline.v1.Cluster.ListMembers:input_type -> proofline.v1.ListMembersRequest
-	16, // 9: proofline.v1.Cluster.AnnounceLogServer:input_type -> proofline.v1.LogServer
-	5,  // 10: proofline.v1.Cluster.GetAdmissionInputs:input_type -> proofline.v1.GetAdmissionInputsRequest
-	7,  // 11: proofline.v1.Cluster.ProveSigners:input_type -> proofline.v1.ProveSignersRequest
-	11, // 12: proofline.v1.Cluster.FinishBackup:input_type -> proofline.v1.FinishBackupRequest
-	13, // 13: proofline.v1.Cluster.ListLossReports:input_type -> proofline.v1.ListLossReportsRequest
-	0,  // 14: proofline.v1.Cluster.ReadRecentFacts:input_type -> proofline.v1.ReadRecentFactsRequest
-	8,  // 15: proofline.v1.Cluster.AcceptClock:input_type -> proofline.v1.AcceptClockRequest
-	3,  // 16: proofline.v1.Cluster.ListMembers:output_type -> proofline.v1.ListMembersResponse
-	4,  // 17: proofline.v1.Cluster.AnnounceLogServer:output_type -> proofline.v1.AnnounceLogServerResponse
-	6,  // 18: proofline.v1.Cluster.GetAdmissionInputs:output_type -> proofline.v1.GetAdmissionInputsResponse
-	20, // 19: proofline.v1.Cluster.ProveSigners:output_type -> proofline.v1.GetRegistrationsResponse
-	12, // 20: proofline.v1.Cluster.FinishBackup:output_type -> proofline.v1.FinishBackupResponse
-	21, // 21: proofline.v1.Cluster.ListLossReports:output_type -> proofline.v1.LossReportList
-	1,  // 22: proofline.v1.Cluster.ReadRecentFacts:output_type -> proofline.v1.RecentFactsPage
-	9,  // 23: proofline.v1.Cluster.AcceptClock:output_type -> proofline.v1.AcceptClockResponse
-	16, // [16:24] is the sub-list for method output_type
-	8,  // [8:16] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	20, // 8: proofline.v1.FinishBackupRequest.content:type_name -> proofline.v1.BackupContent
+	2,  // 9: proofline.v1.Cluster.ListMembers:input_type -> proofline.v1.ListMembersRequest
+	16, // 10: proofline.v1.Cluster.AnnounceLogServer:input_type -> proofline.v1.LogServer
+	5,  // 11: proofline.v1.Cluster.GetAdmissionInputs:input_type -> proofline.v1.GetAdmissionInputsRequest
+	7,  // 12: proofline.v1.Cluster.ProveSigners:input_type -> proofline.v1.ProveSignersRequest
+	11, // 13: proofline.v1.Cluster.FinishBackup:input_type -> proofline.v1.FinishBackupRequest
+	13, // 14: proofline.v1.Cluster.ListLossReports:input_type -> proofline.v1.ListLossReportsRequest
+	0,  // 15: proofline.v1.Cluster.ReadRecentFacts:input_type -> proofline.v1.ReadRecentFactsRequest
+	8,  // 16: proofline.v1.Cluster.AcceptClock:input_type -> proofline.v1.AcceptClockRequest
+	3,  // 17: proofline.v1.Cluster.ListMembers:output_type -> proofline.v1.ListMembersResponse
+	4,  // 18: proofline.v1.Cluster.AnnounceLogServer:output_type -> proofline.v1.AnnounceLogServerResponse
+	6,  // 19: proofline.v1.Cluster.GetAdmissionInputs:output_type -> proofline.v1.GetAdmissionInputsResponse
+	21, // 20: proofline.v1.Cluster.ProveSigners:output_type -> proofline.v1.GetRegistrationsResponse
+	12, // 21: proofline.v1.Cluster.FinishBackup:output_type -> proofline.v1.FinishBackupResponse
+	22, // 22: proofline.v1.Cluster.ListLossReports:output_type -> proofline.v1.LossReportList
+	1,  // 23: proofline.v1.Cluster.ReadRecentFacts:output_type -> proofline.v1.RecentFactsPage
+	9,  // 24: proofline.v1.Cluster.AcceptClock:output_type -> proofline.v1.AcceptClockResponse
+	17, // [17:25] is the sub-list for method output_type
+	9,  // [9:17] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_proofline_v1_cluster_proto_init() }

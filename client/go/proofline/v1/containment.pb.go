@@ -347,6 +347,7 @@ type Release struct {
 	ContainmentId uint64                 `protobuf:"varint,1,opt,name=containment_id,json=containmentId,proto3" json:"containment_id,omitempty"`
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	IncidentId    string                 `protobuf:"bytes,3,opt,name=incident_id,json=incidentId,proto3" json:"incident_id,omitempty"`
+	EndsHold      bool                   `protobuf:"varint,4,opt,name=ends_hold,json=endsHold,proto3" json:"ends_hold,omitempty"` // also release its own hold, unless an incident was ever linked to it or the hold is older than this field. From apply version 7
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -402,20 +403,28 @@ func (x *Release) GetIncidentId() string {
 	return ""
 }
 
+func (x *Release) GetEndsHold() bool {
+	if x != nil {
+		return x.EndsHold
+	}
+	return false
+}
+
 // A containment change made by the ledger. It is a separate entry, after the entry that caused it.
 type Containment struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Change        ContainmentChange      `protobuf:"varint,1,opt,name=change,proto3,enum=proofline.v1.ContainmentChange" json:"change,omitempty"`
-	ContainmentId uint64                 `protobuf:"varint,2,opt,name=containment_id,json=containmentId,proto3" json:"containment_id,omitempty"` // counts from 1
-	Action        ContainmentAction      `protobuf:"varint,3,opt,name=action,proto3,enum=proofline.v1.ContainmentAction" json:"action,omitempty"`
-	Targets       []*Target              `protobuf:"bytes,4,rep,name=targets,proto3" json:"targets,omitempty"`                          // at most 64; further entries of the same change hold the rest. BEGAN: the target, then what shares its identity; EXTENDED: the added targets
-	CauseIndex    uint64                 `protobuf:"varint,5,opt,name=cause_index,json=causeIndex,proto3" json:"cause_index,omitempty"` // the command or event that caused it
-	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	IncidentId    string                 `protobuf:"bytes,7,opt,name=incident_id,json=incidentId,proto3" json:"incident_id,omitempty"`
-	Incomplete    bool                   `protobuf:"varint,8,opt,name=incomplete,proto3" json:"incomplete,omitempty"`   // more targets share the contained identity than the containment can hold
-	InUse         []*IdentityInUse       `protobuf:"bytes,9,rep,name=in_use,json=inUse,proto3" json:"in_use,omitempty"` // BEGAN, if only a session is contained: the identities it had used, which are not contained
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Change         ContainmentChange      `protobuf:"varint,1,opt,name=change,proto3,enum=proofline.v1.ContainmentChange" json:"change,omitempty"`
+	ContainmentId  uint64                 `protobuf:"varint,2,opt,name=containment_id,json=containmentId,proto3" json:"containment_id,omitempty"` // counts from 1
+	Action         ContainmentAction      `protobuf:"varint,3,opt,name=action,proto3,enum=proofline.v1.ContainmentAction" json:"action,omitempty"`
+	Targets        []*Target              `protobuf:"bytes,4,rep,name=targets,proto3" json:"targets,omitempty"`                          // at most 64; further entries of the same change hold the rest. BEGAN: the target, then what shares its identity; EXTENDED: the added targets
+	CauseIndex     uint64                 `protobuf:"varint,5,opt,name=cause_index,json=causeIndex,proto3" json:"cause_index,omitempty"` // the command or event that caused it
+	Reason         string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	IncidentId     string                 `protobuf:"bytes,7,opt,name=incident_id,json=incidentId,proto3" json:"incident_id,omitempty"`
+	Incomplete     bool                   `protobuf:"varint,8,opt,name=incomplete,proto3" json:"incomplete,omitempty"`                                  // more targets share the contained identity than the containment can hold
+	InUse          []*IdentityInUse       `protobuf:"bytes,9,rep,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`                                // BEGAN, if only a session is contained: the identities it had used, which are not contained
+	ReleasedHoldId uint64                 `protobuf:"varint,10,opt,name=released_hold_id,json=releasedHoldId,proto3" json:"released_hold_id,omitempty"` // RELEASED: its own hold, if that ended with it. From apply version 7
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Containment) Reset() {
@@ -511,6 +520,13 @@ func (x *Containment) GetInUse() []*IdentityInUse {
 	return nil
 }
 
+func (x *Containment) GetReleasedHoldId() uint64 {
+	if x != nil {
+		return x.ReleasedHoldId
+	}
+	return 0
+}
+
 // A credential or agent instance that a contained session was observed using.
 type IdentityInUse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -579,12 +595,13 @@ const file_proofline_v1_containment_proto_rawDesc = "" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x1f\n" +
 	"\vincident_id\x18\x04 \x01(\tR\n" +
 	"incidentId\x12'\n" +
-	"\x0fwith_identities\x18\x05 \x01(\bR\x0ewithIdentities\"i\n" +
+	"\x0fwith_identities\x18\x05 \x01(\bR\x0ewithIdentities\"\x86\x01\n" +
 	"\aRelease\x12%\n" +
 	"\x0econtainment_id\x18\x01 \x01(\x04R\rcontainmentId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1f\n" +
 	"\vincident_id\x18\x03 \x01(\tR\n" +
-	"incidentId\"\x84\x03\n" +
+	"incidentId\x12\x1b\n" +
+	"\tends_hold\x18\x04 \x01(\bR\bendsHold\"\xae\x03\n" +
 	"\vContainment\x127\n" +
 	"\x06change\x18\x01 \x01(\x0e2\x1f.proofline.v1.ContainmentChangeR\x06change\x12%\n" +
 	"\x0econtainment_id\x18\x02 \x01(\x04R\rcontainmentId\x127\n" +
@@ -598,7 +615,9 @@ const file_proofline_v1_containment_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\b \x01(\bR\n" +
 	"incomplete\x122\n" +
-	"\x06in_use\x18\t \x03(\v2\x1b.proofline.v1.IdentityInUseR\x05inUse\"d\n" +
+	"\x06in_use\x18\t \x03(\v2\x1b.proofline.v1.IdentityInUseR\x05inUse\x12(\n" +
+	"\x10released_hold_id\x18\n" +
+	" \x01(\x04R\x0ereleasedHoldId\"d\n" +
 	"\rIdentityInUse\x12,\n" +
 	"\x06target\x18\x01 \x01(\v2\x14.proofline.v1.TargetR\x06target\x12%\n" +
 	"\x0eother_sessions\x18\x02 \x01(\rR\rotherSessions*\xdd\x01\n" +

@@ -454,6 +454,7 @@ const (
 	RejectionReason_REJECTION_REASON_DUPLICATE            RejectionReason = 13 // it has `deduplicate` or a `request`, and is in the log already. From apply version 4
 	RejectionReason_REJECTION_REASON_STALE_MEMORY         RejectionReason = 14 // its collector claims a whole memory of the session, and another has served it. From apply version 4
 	RejectionReason_REJECTION_REASON_ID_REUSED            RejectionReason = 15 // its `request` has the key of a different one. From apply version 5
+	RejectionReason_REJECTION_REASON_PRIVATE_DATA         RejectionReason = 16 // the leader found a secret or an e-mail address in it. From apply version 7
 )
 
 // Enum value maps for RejectionReason.
@@ -475,6 +476,7 @@ var (
 		13: "REJECTION_REASON_DUPLICATE",
 		14: "REJECTION_REASON_STALE_MEMORY",
 		15: "REJECTION_REASON_ID_REUSED",
+		16: "REJECTION_REASON_PRIVATE_DATA",
 	}
 	RejectionReason_value = map[string]int32{
 		"REJECTION_REASON_UNSPECIFIED":          0,
@@ -493,6 +495,7 @@ var (
 		"REJECTION_REASON_DUPLICATE":            13,
 		"REJECTION_REASON_STALE_MEMORY":         14,
 		"REJECTION_REASON_ID_REUSED":            15,
+		"REJECTION_REASON_PRIVATE_DATA":         16,
 	}
 )
 
@@ -866,7 +869,7 @@ type EntryCore struct {
 	CommittedUnixNs uint64                 `protobuf:"fixed64,2,opt,name=committed_unix_ns,json=committedUnixNs,proto3" json:"committed_unix_ns,omitempty"`
 	Session         *SessionPosition       `protobuf:"bytes,3,opt,name=session,proto3" json:"session,omitempty"`
 	Decision        *Decision              `protobuf:"bytes,4,opt,name=decision,proto3" json:"decision,omitempty"`                 // of events only
-	TenantId        string                 `protobuf:"bytes,5,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"` // of an equivocation, or of a command that names a containment, hold, collector or outlet by id alone. From apply version 3
+	TenantId        string                 `protobuf:"bytes,5,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"` // of an equivocation, of an erasure that was carried out, or of a command that names a containment, hold, collector or outlet by id alone. From apply version 3
 	// Types that are valid to be assigned to Body:
 	//
 	//	*EntryCore_Event
@@ -884,6 +887,7 @@ type EntryCore struct {
 	//	*EntryCore_LogEnded
 	//	*EntryCore_InheritedCollector
 	//	*EntryCore_InheritedPasskey
+	//	*EntryCore_ErasureCarriedOut
 	Body          isEntryCore_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1096,6 +1100,15 @@ func (x *EntryCore) GetInheritedPasskey() *RegisterPasskey {
 	return nil
 }
 
+func (x *EntryCore) GetErasureCarriedOut() *ErasureCarriedOut {
+	if x != nil {
+		if x, ok := x.Body.(*EntryCore_ErasureCarriedOut); ok {
+			return x.ErasureCarriedOut
+		}
+	}
+	return nil
+}
+
 type isEntryCore_Body interface {
 	isEntryCore_Body()
 }
@@ -1160,6 +1173,10 @@ type EntryCore_InheritedPasskey struct {
 	InheritedPasskey *RegisterPasskey `protobuf:"bytes,33,opt,name=inherited_passkey,json=inheritedPasskey,proto3,oneof"` // after the collectors: one for each passkey that is not revoked. From apply version 3
 }
 
+type EntryCore_ErasureCarriedOut struct {
+	ErasureCarriedOut *ErasureCarriedOut `protobuf:"bytes,34,opt,name=erasure_carried_out,json=erasureCarriedOut,proto3,oneof"` // From apply version 7
+}
+
 func (*EntryCore_Event) isEntryCore_Body() {}
 
 func (*EntryCore_Genesis) isEntryCore_Body() {}
@@ -1189,6 +1206,8 @@ func (*EntryCore_LogEnded) isEntryCore_Body() {}
 func (*EntryCore_InheritedCollector) isEntryCore_Body() {}
 
 func (*EntryCore_InheritedPasskey) isEntryCore_Body() {}
+
+func (*EntryCore_ErasureCarriedOut) isEntryCore_Body() {}
 
 // The last entry of a log that ended as planned. The state commitment before it covers all other entries.
 type LogEnded struct {
@@ -2041,6 +2060,59 @@ func (x *ErasureDeferred) GetHoldId() uint64 {
 	return 0
 }
 
+// The ledger carried out a standing erasure, because its last hold had ended. It follows the release of that hold.
+type ErasureCarriedOut struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	OrderIndex    uint64                 `protobuf:"varint,1,opt,name=order_index,json=orderIndex,proto3" json:"order_index,omitempty"` // the ErasureDeferred entry with the signed command. Only the payloads of earlier entries are erased
+	HoldId        uint64                 `protobuf:"varint,2,opt,name=hold_id,json=holdId,proto3" json:"hold_id,omitempty"`             // the last hold
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErasureCarriedOut) Reset() {
+	*x = ErasureCarriedOut{}
+	mi := &file_proofline_v1_entry_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErasureCarriedOut) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErasureCarriedOut) ProtoMessage() {}
+
+func (x *ErasureCarriedOut) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_entry_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErasureCarriedOut.ProtoReflect.Descriptor instead.
+func (*ErasureCarriedOut) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ErasureCarriedOut) GetOrderIndex() uint64 {
+	if x != nil {
+		return x.OrderIndex
+	}
+	return 0
+}
+
+func (x *ErasureCarriedOut) GetHoldId() uint64 {
+	if x != nil {
+		return x.HoldId
+	}
+	return 0
+}
+
 // What a node records by itself: a read of evidence, a cluster membership change, or an attestation.
 type AccessRecorded struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2057,7 +2129,7 @@ type AccessRecorded struct {
 
 func (x *AccessRecorded) Reset() {
 	*x = AccessRecorded{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[14]
+	mi := &file_proofline_v1_entry_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2069,7 +2141,7 @@ func (x *AccessRecorded) String() string {
 func (*AccessRecorded) ProtoMessage() {}
 
 func (x *AccessRecorded) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[14]
+	mi := &file_proofline_v1_entry_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2082,7 +2154,7 @@ func (x *AccessRecorded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRecorded.ProtoReflect.Descriptor instead.
 func (*AccessRecorded) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{14}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AccessRecorded) GetKind() AccessKind {
@@ -2145,7 +2217,7 @@ type Attestation struct {
 
 func (x *Attestation) Reset() {
 	*x = Attestation{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[15]
+	mi := &file_proofline_v1_entry_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2157,7 +2229,7 @@ func (x *Attestation) String() string {
 func (*Attestation) ProtoMessage() {}
 
 func (x *Attestation) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[15]
+	mi := &file_proofline_v1_entry_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2170,7 +2242,7 @@ func (x *Attestation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attestation.ProtoReflect.Descriptor instead.
 func (*Attestation) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{15}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Attestation) GetCheckpoint() []byte {
@@ -2199,7 +2271,7 @@ type SessionPosition struct {
 
 func (x *SessionPosition) Reset() {
 	*x = SessionPosition{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[16]
+	mi := &file_proofline_v1_entry_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2211,7 +2283,7 @@ func (x *SessionPosition) String() string {
 func (*SessionPosition) ProtoMessage() {}
 
 func (x *SessionPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[16]
+	mi := &file_proofline_v1_entry_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2224,7 +2296,7 @@ func (x *SessionPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionPosition.ProtoReflect.Descriptor instead.
 func (*SessionPosition) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{16}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SessionPosition) GetTenantId() string {
@@ -2267,7 +2339,7 @@ type EarlierSession struct {
 
 func (x *EarlierSession) Reset() {
 	*x = EarlierSession{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[17]
+	mi := &file_proofline_v1_entry_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2279,7 +2351,7 @@ func (x *EarlierSession) String() string {
 func (*EarlierSession) ProtoMessage() {}
 
 func (x *EarlierSession) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[17]
+	mi := &file_proofline_v1_entry_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2292,7 +2364,7 @@ func (x *EarlierSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierSession.ProtoReflect.Descriptor instead.
 func (*EarlierSession) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{17}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EarlierSession) GetLastIndex() uint64 {
@@ -2326,7 +2398,7 @@ type RecordedEvent struct {
 
 func (x *RecordedEvent) Reset() {
 	*x = RecordedEvent{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[18]
+	mi := &file_proofline_v1_entry_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2410,7 @@ func (x *RecordedEvent) String() string {
 func (*RecordedEvent) ProtoMessage() {}
 
 func (x *RecordedEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[18]
+	mi := &file_proofline_v1_entry_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2423,7 @@ func (x *RecordedEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordedEvent.ProtoReflect.Descriptor instead.
 func (*RecordedEvent) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{18}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RecordedEvent) GetAt() *BatchPosition {
@@ -2383,7 +2455,7 @@ type BatchPosition struct {
 
 func (x *BatchPosition) Reset() {
 	*x = BatchPosition{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[19]
+	mi := &file_proofline_v1_entry_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2395,7 +2467,7 @@ func (x *BatchPosition) String() string {
 func (*BatchPosition) ProtoMessage() {}
 
 func (x *BatchPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[19]
+	mi := &file_proofline_v1_entry_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2408,7 +2480,7 @@ func (x *BatchPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchPosition.ProtoReflect.Descriptor instead.
 func (*BatchPosition) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{19}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BatchPosition) GetCollectorId() string {
@@ -2454,24 +2526,25 @@ func (x *BatchPosition) GetCount() uint32 {
 }
 
 type Decision struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Verdict       Verdict                `protobuf:"varint,1,opt,name=verdict,proto3,enum=proofline.v1.Verdict" json:"verdict,omitempty"` // unspecified for history, which is neither allowed nor denied
-	Findings      []*Finding             `protobuf:"bytes,2,rep,name=findings,proto3" json:"findings,omitempty"`                          // sorted by rule id
-	FactsDigest   []byte                 `protobuf:"bytes,3,opt,name=facts_digest,json=factsDigest,proto3" json:"facts_digest,omitempty"`
-	RuleSetDigest []byte                 `protobuf:"bytes,4,opt,name=rule_set_digest,json=ruleSetDigest,proto3" json:"rule_set_digest,omitempty"` // of the active rules; empty without any
-	ActionDigest  []byte                 `protobuf:"bytes,5,opt,name=action_digest,json=actionDigest,proto3" json:"action_digest,omitempty"`      // with REQUIRE_APPROVAL: the 32-byte digest that an approval must reference
-	SameCallAs    uint64                 `protobuf:"varint,6,opt,name=same_call_as,json=sameCallAs,proto3" json:"same_call_as,omitempty"`         // from apply version 2 on: the entry of an earlier report of this call by another source; 0: this is the first
-	PurposeId     string                 `protobuf:"bytes,7,opt,name=purpose_id,json=purposeId,proto3" json:"purpose_id,omitempty"`               // the purpose that applied, if the event's attribution names none or another. From apply version 3
-	CredentialId  string                 `protobuf:"bytes,8,opt,name=credential_id,json=credentialId,proto3" json:"credential_id,omitempty"`      // the session's credential, if the event's attribution names none. From apply version 3
-	Token         *TokenGrant            `protobuf:"bytes,9,opt,name=token,proto3" json:"token,omitempty"`                                        // with ALLOW, if the intent has a `token_request`. From apply version 4
-	Relations     *Relations             `protobuf:"bytes,10,opt,name=relations,proto3" json:"relations,omitempty"`                               // on every event. From apply version 5
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Verdict          Verdict                `protobuf:"varint,1,opt,name=verdict,proto3,enum=proofline.v1.Verdict" json:"verdict,omitempty"` // unspecified for history, which is neither allowed nor denied
+	Findings         []*Finding             `protobuf:"bytes,2,rep,name=findings,proto3" json:"findings,omitempty"`                          // sorted by rule id
+	FactsDigest      []byte                 `protobuf:"bytes,3,opt,name=facts_digest,json=factsDigest,proto3" json:"facts_digest,omitempty"`
+	RuleSetDigest    []byte                 `protobuf:"bytes,4,opt,name=rule_set_digest,json=ruleSetDigest,proto3" json:"rule_set_digest,omitempty"`         // of the active rules; empty without any
+	ActionDigest     []byte                 `protobuf:"bytes,5,opt,name=action_digest,json=actionDigest,proto3" json:"action_digest,omitempty"`              // with REQUIRE_APPROVAL: the 32-byte digest that an approval must reference
+	SameCallAs       uint64                 `protobuf:"varint,6,opt,name=same_call_as,json=sameCallAs,proto3" json:"same_call_as,omitempty"`                 // from apply version 2 on: the entry of an earlier report of this call by another source; 0: this is the first
+	PurposeId        string                 `protobuf:"bytes,7,opt,name=purpose_id,json=purposeId,proto3" json:"purpose_id,omitempty"`                       // the purpose that applied, if the event's attribution names none or another. From apply version 3
+	CredentialId     string                 `protobuf:"bytes,8,opt,name=credential_id,json=credentialId,proto3" json:"credential_id,omitempty"`              // the session's credential, if the event's attribution names none. From apply version 3
+	Token            *TokenGrant            `protobuf:"bytes,9,opt,name=token,proto3" json:"token,omitempty"`                                                // with ALLOW, if the intent has a `token_request`. From apply version 4
+	Relations        *Relations             `protobuf:"bytes,10,opt,name=relations,proto3" json:"relations,omitempty"`                                       // on every event. From apply version 5
+	ExceptionsDigest []byte                 `protobuf:"bytes,11,opt,name=exceptions_digest,json=exceptionsDigest,proto3" json:"exceptions_digest,omitempty"` // of the tenant's own exceptions, if one of the findings is an exception. From apply version 7
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Decision) Reset() {
 	*x = Decision{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[20]
+	mi := &file_proofline_v1_entry_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +2556,7 @@ func (x *Decision) String() string {
 func (*Decision) ProtoMessage() {}
 
 func (x *Decision) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[20]
+	mi := &file_proofline_v1_entry_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,7 +2569,7 @@ func (x *Decision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decision.ProtoReflect.Descriptor instead.
 func (*Decision) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{20}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Decision) GetVerdict() Verdict {
@@ -2569,6 +2642,13 @@ func (x *Decision) GetRelations() *Relations {
 	return nil
 }
 
+func (x *Decision) GetExceptionsDigest() []byte {
+	if x != nil {
+		return x.ExceptionsDigest
+	}
+	return nil
+}
+
 // How an event relates to earlier entries, as the ledger resolved it at the commit. An index of 0 names no entry.
 type Relations struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -2589,7 +2669,7 @@ type Relations struct {
 
 func (x *Relations) Reset() {
 	*x = Relations{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[21]
+	mi := &file_proofline_v1_entry_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2601,7 +2681,7 @@ func (x *Relations) String() string {
 func (*Relations) ProtoMessage() {}
 
 func (x *Relations) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[21]
+	mi := &file_proofline_v1_entry_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2614,7 +2694,7 @@ func (x *Relations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Relations.ProtoReflect.Descriptor instead.
 func (*Relations) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{21}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Relations) GetNewIdentity() bool {
@@ -2709,7 +2789,7 @@ type TokenGrant struct {
 
 func (x *TokenGrant) Reset() {
 	*x = TokenGrant{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[22]
+	mi := &file_proofline_v1_entry_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2721,7 +2801,7 @@ func (x *TokenGrant) String() string {
 func (*TokenGrant) ProtoMessage() {}
 
 func (x *TokenGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[22]
+	mi := &file_proofline_v1_entry_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2734,7 +2814,7 @@ func (x *TokenGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenGrant.ProtoReflect.Descriptor instead.
 func (*TokenGrant) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{22}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TokenGrant) GetRefusal() TokenRefusal {
@@ -2791,7 +2871,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[23]
+	mi := &file_proofline_v1_entry_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2803,7 +2883,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[23]
+	mi := &file_proofline_v1_entry_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2816,7 +2896,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{23}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Finding) GetRuleId() string {
@@ -2863,7 +2943,7 @@ type Genesis struct {
 
 func (x *Genesis) Reset() {
 	*x = Genesis{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[24]
+	mi := &file_proofline_v1_entry_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2875,7 +2955,7 @@ func (x *Genesis) String() string {
 func (*Genesis) ProtoMessage() {}
 
 func (x *Genesis) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[24]
+	mi := &file_proofline_v1_entry_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2888,7 +2968,7 @@ func (x *Genesis) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Genesis.ProtoReflect.Descriptor instead.
 func (*Genesis) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{24}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Genesis) GetOrigin() string {
@@ -2952,7 +3032,7 @@ type OperatorKey struct {
 
 func (x *OperatorKey) Reset() {
 	*x = OperatorKey{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[25]
+	mi := &file_proofline_v1_entry_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2964,7 +3044,7 @@ func (x *OperatorKey) String() string {
 func (*OperatorKey) ProtoMessage() {}
 
 func (x *OperatorKey) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[25]
+	mi := &file_proofline_v1_entry_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2977,7 +3057,7 @@ func (x *OperatorKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorKey.ProtoReflect.Descriptor instead.
 func (*OperatorKey) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{25}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *OperatorKey) GetOperatorId() string {
@@ -3019,7 +3099,7 @@ type NodeKey struct {
 
 func (x *NodeKey) Reset() {
 	*x = NodeKey{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[26]
+	mi := &file_proofline_v1_entry_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3031,7 +3111,7 @@ func (x *NodeKey) String() string {
 func (*NodeKey) ProtoMessage() {}
 
 func (x *NodeKey) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[26]
+	mi := &file_proofline_v1_entry_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3044,7 +3124,7 @@ func (x *NodeKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeKey.ProtoReflect.Descriptor instead.
 func (*NodeKey) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{26}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NodeKey) GetNodeId() uint64 {
@@ -3080,7 +3160,7 @@ type RoleGrant struct {
 
 func (x *RoleGrant) Reset() {
 	*x = RoleGrant{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[27]
+	mi := &file_proofline_v1_entry_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3092,7 +3172,7 @@ func (x *RoleGrant) String() string {
 func (*RoleGrant) ProtoMessage() {}
 
 func (x *RoleGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[27]
+	mi := &file_proofline_v1_entry_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3105,7 +3185,7 @@ func (x *RoleGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoleGrant.ProtoReflect.Descriptor instead.
 func (*RoleGrant) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{27}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RoleGrant) GetSpiffeId() string {
@@ -3136,7 +3216,7 @@ type Rejection struct {
 	EventLeaf     []byte                 `protobuf:"bytes,2,opt,name=event_leaf,json=eventLeaf,proto3" json:"event_leaf,omitempty"`     // 32 bytes: the leaf of the batch tree, so that the batch's root can be recomputed
 	EventBytes    uint64                 `protobuf:"varint,3,opt,name=event_bytes,json=eventBytes,proto3" json:"event_bytes,omitempty"` // length of the refused event
 	Reason        RejectionReason        `protobuf:"varint,4,opt,name=reason,proto3,enum=proofline.v1.RejectionReason" json:"reason,omitempty"`
-	Field         string                 `protobuf:"bytes,5,opt,name=field,proto3" json:"field,omitempty"`                                 // MALFORMED: the first invalid field; from apply version 2 on
+	Field         string                 `protobuf:"bytes,5,opt,name=field,proto3" json:"field,omitempty"`                                 // MALFORMED, PRIVATE_DATA: the first such field; from apply version 2 on
 	TenantId      string                 `protobuf:"bytes,6,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`           // the collector's: under apply version 2 only with `session_id`, later always
 	SessionId     string                 `protobuf:"bytes,7,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`        // SESSION_SEALED: the session that the event was for; from apply version 2 on
 	DuplicateOf   uint64                 `protobuf:"varint,8,opt,name=duplicate_of,json=duplicateOf,proto3" json:"duplicate_of,omitempty"` // DUPLICATE: the entry of the first event with this id. From apply version 4
@@ -3146,7 +3226,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[28]
+	mi := &file_proofline_v1_entry_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3158,7 +3238,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[28]
+	mi := &file_proofline_v1_entry_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3171,7 +3251,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{28}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Rejection) GetAt() *BatchPosition {
@@ -3241,7 +3321,7 @@ type Equivocation struct {
 
 func (x *Equivocation) Reset() {
 	*x = Equivocation{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[29]
+	mi := &file_proofline_v1_entry_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3253,7 +3333,7 @@ func (x *Equivocation) String() string {
 func (*Equivocation) ProtoMessage() {}
 
 func (x *Equivocation) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[29]
+	mi := &file_proofline_v1_entry_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3266,7 +3346,7 @@ func (x *Equivocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Equivocation.ProtoReflect.Descriptor instead.
 func (*Equivocation) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{29}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Equivocation) GetSecond() *BatchStatement {
@@ -3293,7 +3373,7 @@ type LaneOpened struct {
 
 func (x *LaneOpened) Reset() {
 	*x = LaneOpened{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[30]
+	mi := &file_proofline_v1_entry_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3305,7 +3385,7 @@ func (x *LaneOpened) String() string {
 func (*LaneOpened) ProtoMessage() {}
 
 func (x *LaneOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[30]
+	mi := &file_proofline_v1_entry_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3318,7 +3398,7 @@ func (x *LaneOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneOpened.ProtoReflect.Descriptor instead.
 func (*LaneOpened) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{30}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LaneOpened) GetRequest() *SignedOpenLane {
@@ -3342,13 +3422,14 @@ type SignedOpenLane struct {
 	Lane          uint32                 `protobuf:"varint,3,opt,name=lane,proto3" json:"lane,omitempty"`
 	Nonce         []byte                 `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"` // 16 bytes; idempotency key: among the lane's last 16 openings, the same nonce gets the same epoch
 	Signature     []byte                 `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
+	PseudonymKey  []byte                 `protobuf:"bytes,6,opt,name=pseudonym_key,json=pseudonymKey,proto3" json:"pseudonym_key,omitempty"` // as in FilterMark, but not signed: it can only add a key to the tenant's list. From apply version 7
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SignedOpenLane) Reset() {
 	*x = SignedOpenLane{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[31]
+	mi := &file_proofline_v1_entry_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3360,7 +3441,7 @@ func (x *SignedOpenLane) String() string {
 func (*SignedOpenLane) ProtoMessage() {}
 
 func (x *SignedOpenLane) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[31]
+	mi := &file_proofline_v1_entry_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3373,7 +3454,7 @@ func (x *SignedOpenLane) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedOpenLane.ProtoReflect.Descriptor instead.
 func (*SignedOpenLane) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{31}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SignedOpenLane) GetPublicKey() []byte {
@@ -3411,6 +3492,13 @@ func (x *SignedOpenLane) GetSignature() []byte {
 	return nil
 }
 
+func (x *SignedOpenLane) GetPseudonymKey() []byte {
+	if x != nil {
+		return x.PseudonymKey
+	}
+	return nil
+}
+
 // The clean shutdown of an epoch: a signed batch without events.
 type LaneClosed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3421,7 +3509,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[32]
+	mi := &file_proofline_v1_entry_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3433,7 +3521,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[32]
+	mi := &file_proofline_v1_entry_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3446,7 +3534,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{32}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LaneClosed) GetAt() *BatchPosition {
@@ -3472,7 +3560,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[33]
+	mi := &file_proofline_v1_entry_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3484,7 +3572,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[33]
+	mi := &file_proofline_v1_entry_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3497,7 +3585,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{33}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Batch) GetPublicKey() []byte {
@@ -3574,7 +3662,7 @@ type BatchStatement struct {
 
 func (x *BatchStatement) Reset() {
 	*x = BatchStatement{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[34]
+	mi := &file_proofline_v1_entry_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3586,7 +3674,7 @@ func (x *BatchStatement) String() string {
 func (*BatchStatement) ProtoMessage() {}
 
 func (x *BatchStatement) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[34]
+	mi := &file_proofline_v1_entry_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3599,7 +3687,7 @@ func (x *BatchStatement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchStatement.ProtoReflect.Descriptor instead.
 func (*BatchStatement) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{34}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BatchStatement) GetPublicKey() []byte {
@@ -3678,7 +3766,7 @@ type SignedCommand struct {
 
 func (x *SignedCommand) Reset() {
 	*x = SignedCommand{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[35]
+	mi := &file_proofline_v1_entry_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3690,7 +3778,7 @@ func (x *SignedCommand) String() string {
 func (*SignedCommand) ProtoMessage() {}
 
 func (x *SignedCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[35]
+	mi := &file_proofline_v1_entry_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3703,7 +3791,7 @@ func (x *SignedCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedCommand.ProtoReflect.Descriptor instead.
 func (*SignedCommand) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{35}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SignedCommand) GetOrigin() string {
@@ -3753,7 +3841,7 @@ type CommandSignature struct {
 
 func (x *CommandSignature) Reset() {
 	*x = CommandSignature{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[36]
+	mi := &file_proofline_v1_entry_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3765,7 +3853,7 @@ func (x *CommandSignature) String() string {
 func (*CommandSignature) ProtoMessage() {}
 
 func (x *CommandSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[36]
+	mi := &file_proofline_v1_entry_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3778,7 +3866,7 @@ func (x *CommandSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandSignature.ProtoReflect.Descriptor instead.
 func (*CommandSignature) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{36}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CommandSignature) GetOperatorId() string {
@@ -3838,6 +3926,7 @@ type Command struct {
 	//	*Command_WithdrawApproval
 	//	*Command_PinTool
 	//	*Command_StageRules
+	//	*Command_ActivateExceptions
 	//	*Command_RegisterServer
 	//	*Command_ChangeAgentState
 	//	*Command_OpenIncident
@@ -3847,9 +3936,12 @@ type Command struct {
 	//	*Command_SignOffReview
 	//	*Command_RegisterTokenKey
 	//	*Command_RevokeTokenKey
+	//	*Command_ChangePseudonymKeys
+	//	*Command_SetPrivacyCheck
 	//	*Command_EraseSubject
 	//	*Command_SetRetention
 	//	*Command_ErasePayloads
+	//	*Command_WithdrawErasure
 	//	*Command_RaiseApplyVersion
 	//	*Command_EndLog
 	//	*Command_ConfirmRecovery
@@ -3860,7 +3952,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[37]
+	mi := &file_proofline_v1_entry_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3872,7 +3964,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[37]
+	mi := &file_proofline_v1_entry_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3885,7 +3977,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{37}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Command) GetAction() isCommand_Action {
@@ -4120,6 +4212,15 @@ func (x *Command) GetStageRules() *StageRules {
 	return nil
 }
 
+func (x *Command) GetActivateExceptions() *ActivateExceptions {
+	if x != nil {
+		if x, ok := x.Action.(*Command_ActivateExceptions); ok {
+			return x.ActivateExceptions
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetRegisterServer() *RegisterServer {
 	if x != nil {
 		if x, ok := x.Action.(*Command_RegisterServer); ok {
@@ -4201,6 +4302,24 @@ func (x *Command) GetRevokeTokenKey() *RevokeTokenKey {
 	return nil
 }
 
+func (x *Command) GetChangePseudonymKeys() *ChangePseudonymKeys {
+	if x != nil {
+		if x, ok := x.Action.(*Command_ChangePseudonymKeys); ok {
+			return x.ChangePseudonymKeys
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetPrivacyCheck() *SetPrivacyCheck {
+	if x != nil {
+		if x, ok := x.Action.(*Command_SetPrivacyCheck); ok {
+			return x.SetPrivacyCheck
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetEraseSubject() *EraseSubject {
 	if x != nil {
 		if x, ok := x.Action.(*Command_EraseSubject); ok {
@@ -4223,6 +4342,15 @@ func (x *Command) GetErasePayloads() *ErasePayloads {
 	if x != nil {
 		if x, ok := x.Action.(*Command_ErasePayloads); ok {
 			return x.ErasePayloads
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetWithdrawErasure() *WithdrawErasure {
+	if x != nil {
+		if x, ok := x.Action.(*Command_WithdrawErasure); ok {
+			return x.WithdrawErasure
 		}
 	}
 	return nil
@@ -4359,6 +4487,10 @@ type Command_StageRules struct {
 	StageRules *StageRules `protobuf:"bytes,25,opt,name=stage_rules,json=stageRules,proto3,oneof"` // From apply version 3
 }
 
+type Command_ActivateExceptions struct {
+	ActivateExceptions *ActivateExceptions `protobuf:"bytes,26,opt,name=activate_exceptions,json=activateExceptions,proto3,oneof"` // two signers. From apply version 7
+}
+
 type Command_RegisterServer struct {
 	RegisterServer *RegisterServer `protobuf:"bytes,30,opt,name=register_server,json=registerServer,proto3,oneof"`
 }
@@ -4395,6 +4527,14 @@ type Command_RevokeTokenKey struct {
 	RevokeTokenKey *RevokeTokenKey `protobuf:"bytes,38,opt,name=revoke_token_key,json=revokeTokenKey,proto3,oneof"` // From apply version 4
 }
 
+type Command_ChangePseudonymKeys struct {
+	ChangePseudonymKeys *ChangePseudonymKeys `protobuf:"bytes,39,opt,name=change_pseudonym_keys,json=changePseudonymKeys,proto3,oneof"` // From apply version 7
+}
+
+type Command_SetPrivacyCheck struct {
+	SetPrivacyCheck *SetPrivacyCheck `protobuf:"bytes,40,opt,name=set_privacy_check,json=setPrivacyCheck,proto3,oneof"` // From apply version 7
+}
+
 type Command_EraseSubject struct {
 	EraseSubject *EraseSubject `protobuf:"bytes,50,opt,name=erase_subject,json=eraseSubject,proto3,oneof"` // two signers
 }
@@ -4405,6 +4545,10 @@ type Command_SetRetention struct {
 
 type Command_ErasePayloads struct {
 	ErasePayloads *ErasePayloads `protobuf:"bytes,52,opt,name=erase_payloads,json=erasePayloads,proto3,oneof"` // two signers. From apply version 3
+}
+
+type Command_WithdrawErasure struct {
+	WithdrawErasure *WithdrawErasure `protobuf:"bytes,53,opt,name=withdraw_erasure,json=withdrawErasure,proto3,oneof"` // two signers. From apply version 7
 }
 
 type Command_RaiseApplyVersion struct {
@@ -4469,6 +4613,8 @@ func (*Command_PinTool) isCommand_Action() {}
 
 func (*Command_StageRules) isCommand_Action() {}
 
+func (*Command_ActivateExceptions) isCommand_Action() {}
+
 func (*Command_RegisterServer) isCommand_Action() {}
 
 func (*Command_ChangeAgentState) isCommand_Action() {}
@@ -4487,11 +4633,17 @@ func (*Command_RegisterTokenKey) isCommand_Action() {}
 
 func (*Command_RevokeTokenKey) isCommand_Action() {}
 
+func (*Command_ChangePseudonymKeys) isCommand_Action() {}
+
+func (*Command_SetPrivacyCheck) isCommand_Action() {}
+
 func (*Command_EraseSubject) isCommand_Action() {}
 
 func (*Command_SetRetention) isCommand_Action() {}
 
 func (*Command_ErasePayloads) isCommand_Action() {}
+
+func (*Command_WithdrawErasure) isCommand_Action() {}
 
 func (*Command_RaiseApplyVersion) isCommand_Action() {}
 
@@ -4510,7 +4662,7 @@ type RaiseApplyVersion struct {
 
 func (x *RaiseApplyVersion) Reset() {
 	*x = RaiseApplyVersion{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[38]
+	mi := &file_proofline_v1_entry_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4522,7 +4674,7 @@ func (x *RaiseApplyVersion) String() string {
 func (*RaiseApplyVersion) ProtoMessage() {}
 
 func (x *RaiseApplyVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[38]
+	mi := &file_proofline_v1_entry_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4535,7 +4687,7 @@ func (x *RaiseApplyVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseApplyVersion.ProtoReflect.Descriptor instead.
 func (*RaiseApplyVersion) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{38}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RaiseApplyVersion) GetTo() uint32 {
@@ -4571,7 +4723,7 @@ type RegisterCollector struct {
 
 func (x *RegisterCollector) Reset() {
 	*x = RegisterCollector{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[39]
+	mi := &file_proofline_v1_entry_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4583,7 +4735,7 @@ func (x *RegisterCollector) String() string {
 func (*RegisterCollector) ProtoMessage() {}
 
 func (x *RegisterCollector) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[39]
+	mi := &file_proofline_v1_entry_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4596,7 +4748,7 @@ func (x *RegisterCollector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterCollector.ProtoReflect.Descriptor instead.
 func (*RegisterCollector) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{39}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RegisterCollector) GetCollectorId() string {
@@ -4669,6 +4821,145 @@ func (x *RegisterCollector) GetNoHistory() bool {
 	return false
 }
 
+// Switches the leader's check of a collector's events for secrets and e-mail addresses. It is on for each collector that is first
+// registered under apply version 7 or later, and stays as it is when a collector is registered again.
+type SetPrivacyCheck struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
+	CollectorId   string                 `protobuf:"bytes,2,opt,name=collector_id,json=collectorId,proto3" json:"collector_id,omitempty"`
+	Enabled       bool                   `protobuf:"varint,3,opt,name=enabled,proto3" json:"enabled,omitempty"`
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetPrivacyCheck) Reset() {
+	*x = SetPrivacyCheck{}
+	mi := &file_proofline_v1_entry_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetPrivacyCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetPrivacyCheck) ProtoMessage() {}
+
+func (x *SetPrivacyCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_entry_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetPrivacyCheck.ProtoReflect.Descriptor instead.
+func (*SetPrivacyCheck) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *SetPrivacyCheck) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+func (x *SetPrivacyCheck) GetCollectorId() string {
+	if x != nil {
+		return x.CollectorId
+	}
+	return ""
+}
+
+func (x *SetPrivacyCheck) GetEnabled() bool {
+	if x != nil {
+		return x.Enabled
+	}
+	return false
+}
+
+func (x *SetPrivacyCheck) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// Changes the list of a tenant's pseudonym keys, which holds only their fingerprints of 4 bytes.
+type ChangePseudonymKeys struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
+	Add           [][]byte               `protobuf:"bytes,2,rep,name=add,proto3" json:"add,omitempty"`       // keys that the tenant's programs may use
+	Retire        [][]byte               `protobuf:"bytes,3,rep,name=retire,proto3" json:"retire,omitempty"` // keys that commands by address no longer need, such as lost ones. No program may use them
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangePseudonymKeys) Reset() {
+	*x = ChangePseudonymKeys{}
+	mi := &file_proofline_v1_entry_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangePseudonymKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangePseudonymKeys) ProtoMessage() {}
+
+func (x *ChangePseudonymKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_entry_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangePseudonymKeys.ProtoReflect.Descriptor instead.
+func (*ChangePseudonymKeys) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *ChangePseudonymKeys) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+func (x *ChangePseudonymKeys) GetAdd() [][]byte {
+	if x != nil {
+		return x.Add
+	}
+	return nil
+}
+
+func (x *ChangePseudonymKeys) GetRetire() [][]byte {
+	if x != nil {
+		return x.Retire
+	}
+	return nil
+}
+
+func (x *ChangePseudonymKeys) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type RevokeCollector struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CollectorId   string                 `protobuf:"bytes,1,opt,name=collector_id,json=collectorId,proto3" json:"collector_id,omitempty"`
@@ -4679,7 +4970,7 @@ type RevokeCollector struct {
 
 func (x *RevokeCollector) Reset() {
 	*x = RevokeCollector{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[40]
+	mi := &file_proofline_v1_entry_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4691,7 +4982,7 @@ func (x *RevokeCollector) String() string {
 func (*RevokeCollector) ProtoMessage() {}
 
 func (x *RevokeCollector) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[40]
+	mi := &file_proofline_v1_entry_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4704,7 +4995,7 @@ func (x *RevokeCollector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCollector.ProtoReflect.Descriptor instead.
 func (*RevokeCollector) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{40}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RevokeCollector) GetCollectorId() string {
@@ -4735,7 +5026,7 @@ type RegisterTokenKey struct {
 
 func (x *RegisterTokenKey) Reset() {
 	*x = RegisterTokenKey{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[41]
+	mi := &file_proofline_v1_entry_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4747,7 +5038,7 @@ func (x *RegisterTokenKey) String() string {
 func (*RegisterTokenKey) ProtoMessage() {}
 
 func (x *RegisterTokenKey) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[41]
+	mi := &file_proofline_v1_entry_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4760,7 +5051,7 @@ func (x *RegisterTokenKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterTokenKey.ProtoReflect.Descriptor instead.
 func (*RegisterTokenKey) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{41}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RegisterTokenKey) GetTenantId() string {
@@ -4802,7 +5093,7 @@ type TokenKey struct {
 
 func (x *TokenKey) Reset() {
 	*x = TokenKey{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[42]
+	mi := &file_proofline_v1_entry_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4814,7 +5105,7 @@ func (x *TokenKey) String() string {
 func (*TokenKey) ProtoMessage() {}
 
 func (x *TokenKey) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[42]
+	mi := &file_proofline_v1_entry_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4827,7 +5118,7 @@ func (x *TokenKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenKey.ProtoReflect.Descriptor instead.
 func (*TokenKey) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{42}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TokenKey) GetKeyId() string {
@@ -4862,7 +5153,7 @@ type RevokeTokenKey struct {
 
 func (x *RevokeTokenKey) Reset() {
 	*x = RevokeTokenKey{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[43]
+	mi := &file_proofline_v1_entry_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4874,7 +5165,7 @@ func (x *RevokeTokenKey) String() string {
 func (*RevokeTokenKey) ProtoMessage() {}
 
 func (x *RevokeTokenKey) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[43]
+	mi := &file_proofline_v1_entry_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4887,7 +5178,7 @@ func (x *RevokeTokenKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenKey.ProtoReflect.Descriptor instead.
 func (*RevokeTokenKey) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{43}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RevokeTokenKey) GetTenantId() string {
@@ -4926,7 +5217,7 @@ type RegisterAgent struct {
 
 func (x *RegisterAgent) Reset() {
 	*x = RegisterAgent{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[44]
+	mi := &file_proofline_v1_entry_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4938,7 +5229,7 @@ func (x *RegisterAgent) String() string {
 func (*RegisterAgent) ProtoMessage() {}
 
 func (x *RegisterAgent) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[44]
+	mi := &file_proofline_v1_entry_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4951,7 +5242,7 @@ func (x *RegisterAgent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterAgent.ProtoReflect.Descriptor instead.
 func (*RegisterAgent) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{44}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RegisterAgent) GetTenantId() string {
@@ -5014,7 +5305,7 @@ type RevokeAgent struct {
 
 func (x *RevokeAgent) Reset() {
 	*x = RevokeAgent{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[45]
+	mi := &file_proofline_v1_entry_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5026,7 +5317,7 @@ func (x *RevokeAgent) String() string {
 func (*RevokeAgent) ProtoMessage() {}
 
 func (x *RevokeAgent) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[45]
+	mi := &file_proofline_v1_entry_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5039,7 +5330,7 @@ func (x *RevokeAgent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeAgent.ProtoReflect.Descriptor instead.
 func (*RevokeAgent) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{45}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RevokeAgent) GetTenantId() string {
@@ -5072,7 +5363,7 @@ type RegisterOperator struct {
 
 func (x *RegisterOperator) Reset() {
 	*x = RegisterOperator{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[46]
+	mi := &file_proofline_v1_entry_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5084,7 +5375,7 @@ func (x *RegisterOperator) String() string {
 func (*RegisterOperator) ProtoMessage() {}
 
 func (x *RegisterOperator) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[46]
+	mi := &file_proofline_v1_entry_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5097,7 +5388,7 @@ func (x *RegisterOperator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterOperator.ProtoReflect.Descriptor instead.
 func (*RegisterOperator) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{46}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RegisterOperator) GetOperator() *OperatorKey {
@@ -5118,7 +5409,7 @@ type RevokeOperator struct {
 
 func (x *RevokeOperator) Reset() {
 	*x = RevokeOperator{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[47]
+	mi := &file_proofline_v1_entry_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5130,7 +5421,7 @@ func (x *RevokeOperator) String() string {
 func (*RevokeOperator) ProtoMessage() {}
 
 func (x *RevokeOperator) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[47]
+	mi := &file_proofline_v1_entry_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5143,7 +5434,7 @@ func (x *RevokeOperator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeOperator.ProtoReflect.Descriptor instead.
 func (*RevokeOperator) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{47}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RevokeOperator) GetOperatorId() string {
@@ -5169,7 +5460,7 @@ type GrantRole struct {
 
 func (x *GrantRole) Reset() {
 	*x = GrantRole{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[48]
+	mi := &file_proofline_v1_entry_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5181,7 +5472,7 @@ func (x *GrantRole) String() string {
 func (*GrantRole) ProtoMessage() {}
 
 func (x *GrantRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[48]
+	mi := &file_proofline_v1_entry_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5194,7 +5485,7 @@ func (x *GrantRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRole.ProtoReflect.Descriptor instead.
 func (*GrantRole) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{48}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GrantRole) GetGrant() *RoleGrant {
@@ -5213,7 +5504,7 @@ type RevokeRole struct {
 
 func (x *RevokeRole) Reset() {
 	*x = RevokeRole{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[49]
+	mi := &file_proofline_v1_entry_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5225,7 +5516,7 @@ func (x *RevokeRole) String() string {
 func (*RevokeRole) ProtoMessage() {}
 
 func (x *RevokeRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[49]
+	mi := &file_proofline_v1_entry_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5238,7 +5529,7 @@ func (x *RevokeRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRole.ProtoReflect.Descriptor instead.
 func (*RevokeRole) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{49}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RevokeRole) GetGrant() *RoleGrant {
@@ -5257,7 +5548,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[50]
+	mi := &file_proofline_v1_entry_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5269,7 +5560,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[50]
+	mi := &file_proofline_v1_entry_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5282,7 +5573,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{50}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RegisterNode) GetNode() *NodeKey {
@@ -5302,7 +5593,7 @@ type RetireNode struct {
 
 func (x *RetireNode) Reset() {
 	*x = RetireNode{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[51]
+	mi := &file_proofline_v1_entry_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5314,7 +5605,7 @@ func (x *RetireNode) String() string {
 func (*RetireNode) ProtoMessage() {}
 
 func (x *RetireNode) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[51]
+	mi := &file_proofline_v1_entry_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5327,7 +5618,7 @@ func (x *RetireNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireNode.ProtoReflect.Descriptor instead.
 func (*RetireNode) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{51}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RetireNode) GetNodeId() uint64 {
@@ -5355,7 +5646,7 @@ type SealSession struct {
 
 func (x *SealSession) Reset() {
 	*x = SealSession{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[52]
+	mi := &file_proofline_v1_entry_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5367,7 +5658,7 @@ func (x *SealSession) String() string {
 func (*SealSession) ProtoMessage() {}
 
 func (x *SealSession) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[52]
+	mi := &file_proofline_v1_entry_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5380,7 +5671,7 @@ func (x *SealSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealSession.ProtoReflect.Descriptor instead.
 func (*SealSession) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{52}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SealSession) GetTenantId() string {
@@ -5404,7 +5695,7 @@ func (x *SealSession) GetReason() string {
 	return ""
 }
 
-// Replaces the active rule set, starting with the next entry.
+// Replaces the active rule set, starting with the next entry. It may hold exceptions only before apply version 7.
 type ActivateRules struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Rules            string                 `protobuf:"bytes,1,opt,name=rules,proto3" json:"rules,omitempty"`                                                // Cedar policies; empty: no rules
@@ -5419,7 +5710,7 @@ type ActivateRules struct {
 
 func (x *ActivateRules) Reset() {
 	*x = ActivateRules{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[53]
+	mi := &file_proofline_v1_entry_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5431,7 +5722,7 @@ func (x *ActivateRules) String() string {
 func (*ActivateRules) ProtoMessage() {}
 
 func (x *ActivateRules) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[53]
+	mi := &file_proofline_v1_entry_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5444,7 +5735,7 @@ func (x *ActivateRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateRules.ProtoReflect.Descriptor instead.
 func (*ActivateRules) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{53}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ActivateRules) GetRules() string {
@@ -5489,6 +5780,83 @@ func (x *ActivateRules) GetBundle() *RuleBundle {
 	return nil
 }
 
+// Replaces the exceptions of one tenant, starting with the next entry.
+type ActivateExceptions struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	TenantId         string                 `protobuf:"bytes,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
+	Exceptions       string                 `protobuf:"bytes,2,opt,name=exceptions,proto3" json:"exceptions,omitempty"`                                     // Cedar policies, each an exception for this tenant; empty: none
+	SimulationDigest []byte                 `protobuf:"bytes,3,opt,name=simulation_digest,json=simulationDigest,proto3" json:"simulation_digest,omitempty"` // 32 bytes: as in ActivateRules
+	Reason           string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	Bundle           *RuleBundle            `protobuf:"bytes,5,opt,name=bundle,proto3" json:"bundle,omitempty"` // exceptions that are too long for `exceptions`: one file, without staged parts
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *ActivateExceptions) Reset() {
+	*x = ActivateExceptions{}
+	mi := &file_proofline_v1_entry_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ActivateExceptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ActivateExceptions) ProtoMessage() {}
+
+func (x *ActivateExceptions) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_entry_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ActivateExceptions.ProtoReflect.Descriptor instead.
+func (*ActivateExceptions) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *ActivateExceptions) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+func (x *ActivateExceptions) GetExceptions() string {
+	if x != nil {
+		return x.Exceptions
+	}
+	return ""
+}
+
+func (x *ActivateExceptions) GetSimulationDigest() []byte {
+	if x != nil {
+		return x.SimulationDigest
+	}
+	return nil
+}
+
+func (x *ActivateExceptions) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *ActivateExceptions) GetBundle() *RuleBundle {
+	if x != nil {
+		return x.Bundle
+	}
+	return nil
+}
+
 // Files that are activated together. Their texts are concatenated and compressed into one raw deflate stream.
 type RuleBundle struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5501,7 +5869,7 @@ type RuleBundle struct {
 
 func (x *RuleBundle) Reset() {
 	*x = RuleBundle{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[54]
+	mi := &file_proofline_v1_entry_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5513,7 +5881,7 @@ func (x *RuleBundle) String() string {
 func (*RuleBundle) ProtoMessage() {}
 
 func (x *RuleBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[54]
+	mi := &file_proofline_v1_entry_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5526,7 +5894,7 @@ func (x *RuleBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RuleBundle.ProtoReflect.Descriptor instead.
 func (*RuleBundle) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{54}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RuleBundle) GetFiles() []*BundledFile {
@@ -5562,7 +5930,7 @@ type BundledFile struct {
 
 func (x *BundledFile) Reset() {
 	*x = BundledFile{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[55]
+	mi := &file_proofline_v1_entry_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5574,7 +5942,7 @@ func (x *BundledFile) String() string {
 func (*BundledFile) ProtoMessage() {}
 
 func (x *BundledFile) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[55]
+	mi := &file_proofline_v1_entry_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5587,7 +5955,7 @@ func (x *BundledFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BundledFile.ProtoReflect.Descriptor instead.
 func (*BundledFile) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{55}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *BundledFile) GetName() string {
@@ -5628,7 +5996,7 @@ type StageRules struct {
 
 func (x *StageRules) Reset() {
 	*x = StageRules{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[56]
+	mi := &file_proofline_v1_entry_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5640,7 +6008,7 @@ func (x *StageRules) String() string {
 func (*StageRules) ProtoMessage() {}
 
 func (x *StageRules) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[56]
+	mi := &file_proofline_v1_entry_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5653,7 +6021,7 @@ func (x *StageRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageRules.ProtoReflect.Descriptor instead.
 func (*StageRules) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{56}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *StageRules) GetDeflated() []byte {
@@ -5681,7 +6049,7 @@ type DeclarePurpose struct {
 
 func (x *DeclarePurpose) Reset() {
 	*x = DeclarePurpose{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[57]
+	mi := &file_proofline_v1_entry_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5693,7 +6061,7 @@ func (x *DeclarePurpose) String() string {
 func (*DeclarePurpose) ProtoMessage() {}
 
 func (x *DeclarePurpose) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[57]
+	mi := &file_proofline_v1_entry_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5706,7 +6074,7 @@ func (x *DeclarePurpose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclarePurpose.ProtoReflect.Descriptor instead.
 func (*DeclarePurpose) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{57}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DeclarePurpose) GetTenantId() string {
@@ -5790,7 +6158,7 @@ type ResolveApproval struct {
 
 func (x *ResolveApproval) Reset() {
 	*x = ResolveApproval{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[58]
+	mi := &file_proofline_v1_entry_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5802,7 +6170,7 @@ func (x *ResolveApproval) String() string {
 func (*ResolveApproval) ProtoMessage() {}
 
 func (x *ResolveApproval) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[58]
+	mi := &file_proofline_v1_entry_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5815,7 +6183,7 @@ func (x *ResolveApproval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveApproval.ProtoReflect.Descriptor instead.
 func (*ResolveApproval) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{58}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ResolveApproval) GetTenantId() string {
@@ -5895,7 +6263,7 @@ type WithdrawApproval struct {
 
 func (x *WithdrawApproval) Reset() {
 	*x = WithdrawApproval{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[59]
+	mi := &file_proofline_v1_entry_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5907,7 +6275,7 @@ func (x *WithdrawApproval) String() string {
 func (*WithdrawApproval) ProtoMessage() {}
 
 func (x *WithdrawApproval) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[59]
+	mi := &file_proofline_v1_entry_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5920,7 +6288,7 @@ func (x *WithdrawApproval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawApproval.ProtoReflect.Descriptor instead.
 func (*WithdrawApproval) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{59}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WithdrawApproval) GetTenantId() string {
@@ -5973,7 +6341,7 @@ type PinTool struct {
 
 func (x *PinTool) Reset() {
 	*x = PinTool{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[60]
+	mi := &file_proofline_v1_entry_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5985,7 +6353,7 @@ func (x *PinTool) String() string {
 func (*PinTool) ProtoMessage() {}
 
 func (x *PinTool) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[60]
+	mi := &file_proofline_v1_entry_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5998,7 +6366,7 @@ func (x *PinTool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinTool.ProtoReflect.Descriptor instead.
 func (*PinTool) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{60}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PinTool) GetTenantId() string {
@@ -6058,7 +6426,7 @@ type RegisterServer struct {
 
 func (x *RegisterServer) Reset() {
 	*x = RegisterServer{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[61]
+	mi := &file_proofline_v1_entry_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6070,7 +6438,7 @@ func (x *RegisterServer) String() string {
 func (*RegisterServer) ProtoMessage() {}
 
 func (x *RegisterServer) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[61]
+	mi := &file_proofline_v1_entry_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6083,7 +6451,7 @@ func (x *RegisterServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterServer.ProtoReflect.Descriptor instead.
 func (*RegisterServer) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{61}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RegisterServer) GetTenantId() string {
@@ -6142,7 +6510,7 @@ type ChangeAgentState struct {
 
 func (x *ChangeAgentState) Reset() {
 	*x = ChangeAgentState{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[62]
+	mi := &file_proofline_v1_entry_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6154,7 +6522,7 @@ func (x *ChangeAgentState) String() string {
 func (*ChangeAgentState) ProtoMessage() {}
 
 func (x *ChangeAgentState) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[62]
+	mi := &file_proofline_v1_entry_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6167,7 +6535,7 @@ func (x *ChangeAgentState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAgentState.ProtoReflect.Descriptor instead.
 func (*ChangeAgentState) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{62}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ChangeAgentState) GetTenantId() string {
@@ -6213,7 +6581,7 @@ type SignOffReview struct {
 
 func (x *SignOffReview) Reset() {
 	*x = SignOffReview{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[63]
+	mi := &file_proofline_v1_entry_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6225,7 +6593,7 @@ func (x *SignOffReview) String() string {
 func (*SignOffReview) ProtoMessage() {}
 
 func (x *SignOffReview) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[63]
+	mi := &file_proofline_v1_entry_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6238,7 +6606,7 @@ func (x *SignOffReview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignOffReview.ProtoReflect.Descriptor instead.
 func (*SignOffReview) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{63}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SignOffReview) GetTenantId() string {
@@ -6297,7 +6665,7 @@ type OpenIncident struct {
 
 func (x *OpenIncident) Reset() {
 	*x = OpenIncident{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[64]
+	mi := &file_proofline_v1_entry_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6309,7 +6677,7 @@ func (x *OpenIncident) String() string {
 func (*OpenIncident) ProtoMessage() {}
 
 func (x *OpenIncident) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[64]
+	mi := &file_proofline_v1_entry_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6322,7 +6690,7 @@ func (x *OpenIncident) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenIncident.ProtoReflect.Descriptor instead.
 func (*OpenIncident) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{64}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *OpenIncident) GetTenantId() string {
@@ -6375,7 +6743,7 @@ type AdvanceIncident struct {
 
 func (x *AdvanceIncident) Reset() {
 	*x = AdvanceIncident{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[65]
+	mi := &file_proofline_v1_entry_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6387,7 +6755,7 @@ func (x *AdvanceIncident) String() string {
 func (*AdvanceIncident) ProtoMessage() {}
 
 func (x *AdvanceIncident) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[65]
+	mi := &file_proofline_v1_entry_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6400,7 +6768,7 @@ func (x *AdvanceIncident) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceIncident.ProtoReflect.Descriptor instead.
 func (*AdvanceIncident) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{65}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *AdvanceIncident) GetTenantId() string {
@@ -6457,7 +6825,7 @@ type PlaceHold struct {
 
 func (x *PlaceHold) Reset() {
 	*x = PlaceHold{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[66]
+	mi := &file_proofline_v1_entry_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6469,7 +6837,7 @@ func (x *PlaceHold) String() string {
 func (*PlaceHold) ProtoMessage() {}
 
 func (x *PlaceHold) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[66]
+	mi := &file_proofline_v1_entry_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6482,7 +6850,7 @@ func (x *PlaceHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceHold.ProtoReflect.Descriptor instead.
 func (*PlaceHold) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{66}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *PlaceHold) GetTarget() *Target {
@@ -6516,7 +6884,7 @@ type ReleaseHold struct {
 
 func (x *ReleaseHold) Reset() {
 	*x = ReleaseHold{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[67]
+	mi := &file_proofline_v1_entry_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6528,7 +6896,7 @@ func (x *ReleaseHold) String() string {
 func (*ReleaseHold) ProtoMessage() {}
 
 func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[67]
+	mi := &file_proofline_v1_entry_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6541,7 +6909,7 @@ func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHold.ProtoReflect.Descriptor instead.
 func (*ReleaseHold) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{67}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReleaseHold) GetHoldId() uint64 {
@@ -6570,7 +6938,7 @@ type ProvenEntry struct {
 
 func (x *ProvenEntry) Reset() {
 	*x = ProvenEntry{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[68]
+	mi := &file_proofline_v1_entry_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6582,7 +6950,7 @@ func (x *ProvenEntry) String() string {
 func (*ProvenEntry) ProtoMessage() {}
 
 func (x *ProvenEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[68]
+	mi := &file_proofline_v1_entry_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6595,7 +6963,7 @@ func (x *ProvenEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProvenEntry.ProtoReflect.Descriptor instead.
 func (*ProvenEntry) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{68}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ProvenEntry) GetIndex() uint64 {
@@ -6634,7 +7002,7 @@ type SessionProof struct {
 
 func (x *SessionProof) Reset() {
 	*x = SessionProof{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[69]
+	mi := &file_proofline_v1_entry_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6646,7 +7014,7 @@ func (x *SessionProof) String() string {
 func (*SessionProof) ProtoMessage() {}
 
 func (x *SessionProof) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[69]
+	mi := &file_proofline_v1_entry_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6659,7 +7027,7 @@ func (x *SessionProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionProof.ProtoReflect.Descriptor instead.
 func (*SessionProof) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{69}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SessionProof) GetCheckpoint() []byte {
@@ -6725,7 +7093,7 @@ type SessionEvidence struct {
 
 func (x *SessionEvidence) Reset() {
 	*x = SessionEvidence{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[70]
+	mi := &file_proofline_v1_entry_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6737,7 +7105,7 @@ func (x *SessionEvidence) String() string {
 func (*SessionEvidence) ProtoMessage() {}
 
 func (x *SessionEvidence) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[70]
+	mi := &file_proofline_v1_entry_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6750,7 +7118,7 @@ func (x *SessionEvidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionEvidence.ProtoReflect.Descriptor instead.
 func (*SessionEvidence) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{70}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SessionEvidence) GetFormat() string {
@@ -6848,7 +7216,7 @@ type SessionMember struct {
 
 func (x *SessionMember) Reset() {
 	*x = SessionMember{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[71]
+	mi := &file_proofline_v1_entry_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6860,7 +7228,7 @@ func (x *SessionMember) String() string {
 func (*SessionMember) ProtoMessage() {}
 
 func (x *SessionMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[71]
+	mi := &file_proofline_v1_entry_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6873,7 +7241,7 @@ func (x *SessionMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionMember.ProtoReflect.Descriptor instead.
 func (*SessionMember) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{71}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SessionMember) GetEntry() []byte {
@@ -6904,7 +7272,8 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\x18proofline/v1/entry.proto\x12\fproofline.v1\x1a\x1eproofline/v1/containment.proto\x1a\x18proofline/v1/event.proto\x1a\x19proofline/v1/outlet.proto\x1a\x1aproofline/v1/passkey.proto\x1a\x1aproofline/v1/payload.proto\x1a\x1bproofline/v1/severity.proto\">\n" +
 	"\x05Entry\x12\x12\n" +
 	"\x04core\x18\x01 \x01(\fR\x04core\x12!\n" +
-	"\fsession_root\x18\x02 \x01(\fR\vsessionRoot\"\xb7\t\n" +
+	"\fsession_root\x18\x02 \x01(\fR\vsessionRoot\"\x8a\n" +
+	"\n" +
 	"\tEntryCore\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12*\n" +
 	"\x11committed_unix_ns\x18\x02 \x01(\x06R\x0fcommittedUnixNs\x127\n" +
@@ -6928,7 +7297,8 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\x10erasure_deferred\x18\x1e \x01(\v2\x1d.proofline.v1.ErasureDeferredH\x00R\x0ferasureDeferred\x125\n" +
 	"\tlog_ended\x18\x1f \x01(\v2\x16.proofline.v1.LogEndedH\x00R\blogEnded\x12R\n" +
 	"\x13inherited_collector\x18  \x01(\v2\x1f.proofline.v1.RegisterCollectorH\x00R\x12inheritedCollector\x12L\n" +
-	"\x11inherited_passkey\x18! \x01(\v2\x1d.proofline.v1.RegisterPasskeyH\x00R\x10inheritedPasskeyB\x06\n" +
+	"\x11inherited_passkey\x18! \x01(\v2\x1d.proofline.v1.RegisterPasskeyH\x00R\x10inheritedPasskey\x12Q\n" +
+	"\x13erasure_carried_out\x18\" \x01(\v2\x1f.proofline.v1.ErasureCarriedOutH\x00R\x11erasureCarriedOutB\x06\n" +
 	"\x04body\"\xb7\x01\n" +
 	"\bLogEnded\x12)\n" +
 	"\x10successor_origin\x18\x01 \x01(\tR\x0fsuccessorOrigin\x12$\n" +
@@ -7004,6 +7374,10 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\v_links_from\"a\n" +
 	"\x0fErasureDeferred\x125\n" +
 	"\acommand\x18\x01 \x01(\v2\x1b.proofline.v1.SignedCommandR\acommand\x12\x17\n" +
+	"\ahold_id\x18\x02 \x01(\x04R\x06holdId\"M\n" +
+	"\x11ErasureCarriedOut\x12\x1f\n" +
+	"\vorder_index\x18\x01 \x01(\x04R\n" +
+	"orderIndex\x12\x17\n" +
 	"\ahold_id\x18\x02 \x01(\x04R\x06holdId\"\xe2\x01\n" +
 	"\x0eAccessRecorded\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.proofline.v1.AccessKindR\x04kind\x12\x16\n" +
@@ -7039,7 +7413,7 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x04 \x01(\x04R\bsequence\x12\x16\n" +
 	"\x06offset\x18\x05 \x01(\rR\x06offset\x12\x14\n" +
-	"\x05count\x18\x06 \x01(\rR\x05count\"\xab\x03\n" +
+	"\x05count\x18\x06 \x01(\rR\x05count\"\xd8\x03\n" +
 	"\bDecision\x12/\n" +
 	"\averdict\x18\x01 \x01(\x0e2\x15.proofline.v1.VerdictR\averdict\x121\n" +
 	"\bfindings\x18\x02 \x03(\v2\x15.proofline.v1.FindingR\bfindings\x12!\n" +
@@ -7053,7 +7427,8 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\rcredential_id\x18\b \x01(\tR\fcredentialId\x12.\n" +
 	"\x05token\x18\t \x01(\v2\x18.proofline.v1.TokenGrantR\x05token\x125\n" +
 	"\trelations\x18\n" +
-	" \x01(\v2\x17.proofline.v1.RelationsR\trelations\"\xb7\x03\n" +
+	" \x01(\v2\x17.proofline.v1.RelationsR\trelations\x12+\n" +
+	"\x11exceptions_digest\x18\v \x01(\fR\x10exceptionsDigest\"\xb7\x03\n" +
 	"\tRelations\x12!\n" +
 	"\fnew_identity\x18\x01 \x01(\bR\vnewIdentity\x12\x1d\n" +
 	"\n" +
@@ -7126,14 +7501,15 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\n" +
 	"LaneOpened\x126\n" +
 	"\arequest\x18\x01 \x01(\v2\x1c.proofline.v1.SignedOpenLaneR\arequest\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\x9a\x01\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xbf\x01\n" +
 	"\x0eSignedOpenLane\x12\x1d\n" +
 	"\n" +
 	"public_key\x18\x01 \x01(\fR\tpublicKey\x12!\n" +
 	"\fcollector_id\x18\x02 \x01(\tR\vcollectorId\x12\x12\n" +
 	"\x04lane\x18\x03 \x01(\rR\x04lane\x12\x14\n" +
 	"\x05nonce\x18\x04 \x01(\fR\x05nonce\x12\x1c\n" +
-	"\tsignature\x18\x05 \x01(\fR\tsignature\"9\n" +
+	"\tsignature\x18\x05 \x01(\fR\tsignature\x12#\n" +
+	"\rpseudonym_key\x18\x06 \x01(\fR\fpseudonymKey\"9\n" +
 	"\n" +
 	"LaneClosed\x12+\n" +
 	"\x02at\x18\x01 \x01(\v2\x1b.proofline.v1.BatchPositionR\x02at\"\xe1\x01\n" +
@@ -7174,7 +7550,7 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\n" +
 	"public_key\x18\x02 \x01(\fR\tpublicKey\x12\x1c\n" +
 	"\tsignature\x18\x03 \x01(\fR\tsignature\x128\n" +
-	"\apasskey\x18\x04 \x01(\v2\x1e.proofline.v1.PasskeyAssertionR\apasskey\"\xca\x15\n" +
+	"\apasskey\x18\x04 \x01(\v2\x1e.proofline.v1.PasskeyAssertionR\apasskey\"\x91\x18\n" +
 	"\aCommand\x12P\n" +
 	"\x12register_collector\x18\x01 \x01(\v2\x1f.proofline.v1.RegisterCollectorH\x00R\x11registerCollector\x12J\n" +
 	"\x10revoke_collector\x18\x02 \x01(\v2\x1d.proofline.v1.RevokeCollectorH\x00R\x0frevokeCollector\x12D\n" +
@@ -7205,7 +7581,8 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\x11withdraw_approval\x18\x17 \x01(\v2\x1e.proofline.v1.WithdrawApprovalH\x00R\x10withdrawApproval\x122\n" +
 	"\bpin_tool\x18\x18 \x01(\v2\x15.proofline.v1.PinToolH\x00R\apinTool\x12;\n" +
 	"\vstage_rules\x18\x19 \x01(\v2\x18.proofline.v1.StageRulesH\x00R\n" +
-	"stageRules\x12G\n" +
+	"stageRules\x12S\n" +
+	"\x13activate_exceptions\x18\x1a \x01(\v2 .proofline.v1.ActivateExceptionsH\x00R\x12activateExceptions\x12G\n" +
 	"\x0fregister_server\x18\x1e \x01(\v2\x1c.proofline.v1.RegisterServerH\x00R\x0eregisterServer\x12N\n" +
 	"\x12change_agent_state\x18\x1f \x01(\v2\x1e.proofline.v1.ChangeAgentStateH\x00R\x10changeAgentState\x12A\n" +
 	"\ropen_incident\x18  \x01(\v2\x1a.proofline.v1.OpenIncidentH\x00R\fopenIncident\x12J\n" +
@@ -7215,10 +7592,13 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\frelease_hold\x18# \x01(\v2\x19.proofline.v1.ReleaseHoldH\x00R\vreleaseHold\x12E\n" +
 	"\x0fsign_off_review\x18$ \x01(\v2\x1b.proofline.v1.SignOffReviewH\x00R\rsignOffReview\x12N\n" +
 	"\x12register_token_key\x18% \x01(\v2\x1e.proofline.v1.RegisterTokenKeyH\x00R\x10registerTokenKey\x12H\n" +
-	"\x10revoke_token_key\x18& \x01(\v2\x1c.proofline.v1.RevokeTokenKeyH\x00R\x0erevokeTokenKey\x12A\n" +
+	"\x10revoke_token_key\x18& \x01(\v2\x1c.proofline.v1.RevokeTokenKeyH\x00R\x0erevokeTokenKey\x12W\n" +
+	"\x15change_pseudonym_keys\x18' \x01(\v2!.proofline.v1.ChangePseudonymKeysH\x00R\x13changePseudonymKeys\x12K\n" +
+	"\x11set_privacy_check\x18( \x01(\v2\x1d.proofline.v1.SetPrivacyCheckH\x00R\x0fsetPrivacyCheck\x12A\n" +
 	"\rerase_subject\x182 \x01(\v2\x1a.proofline.v1.EraseSubjectH\x00R\feraseSubject\x12A\n" +
 	"\rset_retention\x183 \x01(\v2\x1a.proofline.v1.SetRetentionH\x00R\fsetRetention\x12D\n" +
-	"\x0eerase_payloads\x184 \x01(\v2\x1b.proofline.v1.ErasePayloadsH\x00R\rerasePayloads\x12Q\n" +
+	"\x0eerase_payloads\x184 \x01(\v2\x1b.proofline.v1.ErasePayloadsH\x00R\rerasePayloads\x12J\n" +
+	"\x10withdraw_erasure\x185 \x01(\v2\x1d.proofline.v1.WithdrawErasureH\x00R\x0fwithdrawErasure\x12Q\n" +
 	"\x13raise_apply_version\x18< \x01(\v2\x1f.proofline.v1.RaiseApplyVersionH\x00R\x11raiseApplyVersion\x12/\n" +
 	"\aend_log\x18= \x01(\v2\x14.proofline.v1.EndLogH\x00R\x06endLog\x12J\n" +
 	"\x10confirm_recovery\x18> \x01(\v2\x1d.proofline.v1.ConfirmRecoveryH\x00R\x0fconfirmRecoveryB\b\n" +
@@ -7239,7 +7619,17 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\x16payload_bytes_per_hour\x18\t \x01(\x04R\x13payloadBytesPerHour\x12\x1d\n" +
 	"\n" +
 	"no_history\x18\n" +
-	" \x01(\bR\tnoHistory\"L\n" +
+	" \x01(\bR\tnoHistory\"\x83\x01\n" +
+	"\x0fSetPrivacyCheck\x12\x1b\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12!\n" +
+	"\fcollector_id\x18\x02 \x01(\tR\vcollectorId\x12\x18\n" +
+	"\aenabled\x18\x03 \x01(\bR\aenabled\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"t\n" +
+	"\x13ChangePseudonymKeys\x12\x1b\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x10\n" +
+	"\x03add\x18\x02 \x03(\fR\x03add\x12\x16\n" +
+	"\x06retire\x18\x03 \x03(\fR\x06retire\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"L\n" +
 	"\x0fRevokeCollector\x12!\n" +
 	"\fcollector_id\x18\x01 \x01(\tR\vcollectorId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x94\x01\n" +
@@ -7299,7 +7689,15 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\x11simulation_digest\x18\x03 \x01(\fR\x10simulationDigest\x12+\n" +
 	"\x11denies_everything\x18\x04 \x01(\bR\x10deniesEverything\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x120\n" +
-	"\x06bundle\x18\x06 \x01(\v2\x18.proofline.v1.RuleBundleR\x06bundle\"|\n" +
+	"\x06bundle\x18\x06 \x01(\v2\x18.proofline.v1.RuleBundleR\x06bundle\"\xc8\x01\n" +
+	"\x12ActivateExceptions\x12\x1b\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x1e\n" +
+	"\n" +
+	"exceptions\x18\x02 \x01(\tR\n" +
+	"exceptions\x12+\n" +
+	"\x11simulation_digest\x18\x03 \x01(\fR\x10simulationDigest\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x120\n" +
+	"\x06bundle\x18\x05 \x01(\v2\x18.proofline.v1.RuleBundleR\x06bundle\"|\n" +
 	"\n" +
 	"RuleBundle\x12/\n" +
 	"\x05files\x18\x01 \x03(\v2\x19.proofline.v1.BundledFileR\x05files\x12!\n" +
@@ -7481,7 +7879,7 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\fROLE_AUDITOR\x10\x02\x12\x12\n" +
 	"\x0eROLE_RESPONDER\x10\x03\x12\x11\n" +
 	"\rROLE_OPERATOR\x10\x04\x12\x10\n" +
-	"\fROLE_CONSOLE\x10\x05*\xde\x04\n" +
+	"\fROLE_CONSOLE\x10\x05*\x81\x05\n" +
 	"\x0fRejectionReason\x12 \n" +
 	"\x1cREJECTION_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aREJECTION_REASON_MALFORMED\x10\x01\x12\x1d\n" +
@@ -7499,7 +7897,8 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"%REJECTION_REASON_HISTORY_OUT_OF_SCOPE\x10\f\x12\x1e\n" +
 	"\x1aREJECTION_REASON_DUPLICATE\x10\r\x12!\n" +
 	"\x1dREJECTION_REASON_STALE_MEMORY\x10\x0e\x12\x1e\n" +
-	"\x1aREJECTION_REASON_ID_REUSED\x10\x0f*g\n" +
+	"\x1aREJECTION_REASON_ID_REUSED\x10\x0f\x12!\n" +
+	"\x1dREJECTION_REASON_PRIVATE_DATA\x10\x10*g\n" +
 	"\x0eTokenAlgorithm\x12\x1f\n" +
 	"\x1bTOKEN_ALGORITHM_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15TOKEN_ALGORITHM_ES256\x10\x01\x12\x19\n" +
@@ -7550,236 +7949,247 @@ func file_proofline_v1_entry_proto_rawDescGZIP() []byte {
 }
 
 var file_proofline_v1_entry_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_proofline_v1_entry_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_proofline_v1_entry_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
 var file_proofline_v1_entry_proto_goTypes = []any{
-	(AccessKind)(0),            // 0: proofline.v1.AccessKind
-	(CallResult)(0),            // 1: proofline.v1.CallResult
-	(ExceededLimit)(0),         // 2: proofline.v1.ExceededLimit
-	(TokenRefusal)(0),          // 3: proofline.v1.TokenRefusal
-	(FindingKind)(0),           // 4: proofline.v1.FindingKind
-	(OperatorRole)(0),          // 5: proofline.v1.OperatorRole
-	(Role)(0),                  // 6: proofline.v1.Role
-	(RejectionReason)(0),       // 7: proofline.v1.RejectionReason
-	(TokenAlgorithm)(0),        // 8: proofline.v1.TokenAlgorithm
-	(AgentState)(0),            // 9: proofline.v1.AgentState
-	(ReviewDecision)(0),        // 10: proofline.v1.ReviewDecision
-	(IncidentStage)(0),         // 11: proofline.v1.IncidentStage
-	(IncidentCause)(0),         // 12: proofline.v1.IncidentCause
-	(*Entry)(nil),              // 13: proofline.v1.Entry
-	(*EntryCore)(nil),          // 14: proofline.v1.EntryCore
-	(*LogEnded)(nil),           // 15: proofline.v1.LogEnded
-	(*MisdatedStretch)(nil),    // 16: proofline.v1.MisdatedStretch
-	(*Predecessor)(nil),        // 17: proofline.v1.Predecessor
-	(*EndLog)(nil),             // 18: proofline.v1.EndLog
-	(*TimeRepair)(nil),         // 19: proofline.v1.TimeRepair
-	(*Loss)(nil),               // 20: proofline.v1.Loss
-	(*RecordedLossReport)(nil), // 21: proofline.v1.RecordedLossReport
-	(*LossReportList)(nil),     // 22: proofline.v1.LossReportList
-	(*ConfirmRecovery)(nil),    // 23: proofline.v1.ConfirmRecovery
-	(*InheritedRow)(nil),       // 24: proofline.v1.InheritedRow
-	(*StateCommitment)(nil),    // 25: proofline.v1.StateCommitment
-	(*ErasureDeferred)(nil),    // 26: proofline.v1.ErasureDeferred
-	(*AccessRecorded)(nil),     // 27: proofline.v1.AccessRecorded
-	(*Attestation)(nil),        // 28: proofline.v1.Attestation
-	(*SessionPosition)(nil),    // 29: proofline.v1.SessionPosition
-	(*EarlierSession)(nil),     // 30: proofline.v1.EarlierSession
-	(*RecordedEvent)(nil),      // 31: proofline.v1.RecordedEvent
-	(*BatchPosition)(nil),      // 32: proofline.v1.BatchPosition
-	(*Decision)(nil),           // 33: proofline.v1.Decision
-	(*Relations)(nil),          // 34: proofline.v1.Relations
-	(*TokenGrant)(nil),         // 35: proofline.v1.TokenGrant
-	(*Finding)(nil),            // 36: proofline.v1.Finding
-	(*Genesis)(nil),            // 37: proofline.v1.Genesis
-	(*OperatorKey)(nil),        // 38: proofline.v1.OperatorKey
-	(*NodeKey)(nil),            // 39: proofline.v1.NodeKey
-	(*RoleGrant)(nil),          // 40: proofline.v1.RoleGrant
-	(*Rejection)(nil),          // 41: proofline.v1.Rejection
-	(*Equivocation)(nil),       // 42: proofline.v1.Equivocation
-	(*LaneOpened)(nil),         // 43: proofline.v1.LaneOpened
-	(*SignedOpenLane)(nil),     // 44: proofline.v1.SignedOpenLane
-	(*LaneClosed)(nil),         // 45: proofline.v1.LaneClosed
-	(*Batch)(nil),              // 46: proofline.v1.Batch
-	(*BatchStatement)(nil),     // 47: proofline.v1.BatchStatement
-	(*SignedCommand)(nil),      // 48: proofline.v1.SignedCommand
-	(*CommandSignature)(nil),   // 49: proofline.v1.CommandSignature
-	(*Command)(nil),            // 50: proofline.v1.Command
-	(*RaiseApplyVersion)(nil),  // 51: proofline.v1.RaiseApplyVersion
-	(*RegisterCollector)(nil),  // 52: proofline.v1.RegisterCollector
-	(*RevokeCollector)(nil),    // 53: proofline.v1.RevokeCollector
-	(*RegisterTokenKey)(nil),   // 54: proofline.v1.RegisterTokenKey
-	(*TokenKey)(nil),           // 55: proofline.v1.TokenKey
-	(*RevokeTokenKey)(nil),     // 56: proofline.v1.RevokeTokenKey
-	(*RegisterAgent)(nil),      // 57: proofline.v1.RegisterAgent
-	(*RevokeAgent)(nil),        // 58: proofline.v1.RevokeAgent
-	(*RegisterOperator)(nil),   // 59: proofline.v1.RegisterOperator
-	(*RevokeOperator)(nil),     // 60: proofline.v1.RevokeOperator
-	(*GrantRole)(nil),          // 61: proofline.v1.GrantRole
-	(*RevokeRole)(nil),         // 62: proofline.v1.RevokeRole
-	(*RegisterNode)(nil),       // 63: proofline.v1.RegisterNode
-	(*RetireNode)(nil),         // 64: proofline.v1.RetireNode
-	(*SealSession)(nil),        // 65: proofline.v1.SealSession
-	(*ActivateRules)(nil),      // 66: proofline.v1.ActivateRules
-	(*RuleBundle)(nil),         // 67: proofline.v1.RuleBundle
-	(*BundledFile)(nil),        // 68: proofline.v1.BundledFile
-	(*StageRules)(nil),         // 69: proofline.v1.StageRules
-	(*DeclarePurpose)(nil),     // 70: proofline.v1.DeclarePurpose
-	(*ResolveApproval)(nil),    // 71: proofline.v1.ResolveApproval
-	(*WithdrawApproval)(nil),   // 72: proofline.v1.WithdrawApproval
-	(*PinTool)(nil),            // 73: proofline.v1.PinTool
-	(*RegisterServer)(nil),     // 74: proofline.v1.RegisterServer
-	(*ChangeAgentState)(nil),   // 75: proofline.v1.ChangeAgentState
-	(*SignOffReview)(nil),      // 76: proofline.v1.SignOffReview
-	(*OpenIncident)(nil),       // 77: proofline.v1.OpenIncident
-	(*AdvanceIncident)(nil),    // 78: proofline.v1.AdvanceIncident
-	(*PlaceHold)(nil),          // 79: proofline.v1.PlaceHold
-	(*ReleaseHold)(nil),        // 80: proofline.v1.ReleaseHold
-	(*ProvenEntry)(nil),        // 81: proofline.v1.ProvenEntry
-	(*SessionProof)(nil),       // 82: proofline.v1.SessionProof
-	(*SessionEvidence)(nil),    // 83: proofline.v1.SessionEvidence
-	(*SessionMember)(nil),      // 84: proofline.v1.SessionMember
-	(*Containment)(nil),        // 85: proofline.v1.Containment
-	(*OutletDelivery)(nil),     // 86: proofline.v1.OutletDelivery
-	(*RegisterPasskey)(nil),    // 87: proofline.v1.RegisterPasskey
-	(Verdict)(0),               // 88: proofline.v1.Verdict
-	(Severity)(0),              // 89: proofline.v1.Severity
-	(*PasskeyAssertion)(nil),   // 90: proofline.v1.PasskeyAssertion
-	(*Contain)(nil),            // 91: proofline.v1.Contain
-	(*Release)(nil),            // 92: proofline.v1.Release
-	(*RegisterOutlet)(nil),     // 93: proofline.v1.RegisterOutlet
-	(*RemoveOutlet)(nil),       // 94: proofline.v1.RemoveOutlet
-	(*ResumeOutlet)(nil),       // 95: proofline.v1.ResumeOutlet
-	(*VerifyOutlet)(nil),       // 96: proofline.v1.VerifyOutlet
-	(*RevokePasskey)(nil),      // 97: proofline.v1.RevokePasskey
-	(*EraseSubject)(nil),       // 98: proofline.v1.EraseSubject
-	(*SetRetention)(nil),       // 99: proofline.v1.SetRetention
-	(*ErasePayloads)(nil),      // 100: proofline.v1.ErasePayloads
-	(Vantage)(0),               // 101: proofline.v1.Vantage
-	(*Deployment)(nil),         // 102: proofline.v1.Deployment
-	(Classification)(0),        // 103: proofline.v1.Classification
-	(*Target)(nil),             // 104: proofline.v1.Target
+	(AccessKind)(0),             // 0: proofline.v1.AccessKind
+	(CallResult)(0),             // 1: proofline.v1.CallResult
+	(ExceededLimit)(0),          // 2: proofline.v1.ExceededLimit
+	(TokenRefusal)(0),           // 3: proofline.v1.TokenRefusal
+	(FindingKind)(0),            // 4: proofline.v1.FindingKind
+	(OperatorRole)(0),           // 5: proofline.v1.OperatorRole
+	(Role)(0),                   // 6: proofline.v1.Role
+	(RejectionReason)(0),        // 7: proofline.v1.RejectionReason
+	(TokenAlgorithm)(0),         // 8: proofline.v1.TokenAlgorithm
+	(AgentState)(0),             // 9: proofline.v1.AgentState
+	(ReviewDecision)(0),         // 10: proofline.v1.ReviewDecision
+	(IncidentStage)(0),          // 11: proofline.v1.IncidentStage
+	(IncidentCause)(0),          // 12: proofline.v1.IncidentCause
+	(*Entry)(nil),               // 13: proofline.v1.Entry
+	(*EntryCore)(nil),           // 14: proofline.v1.EntryCore
+	(*LogEnded)(nil),            // 15: proofline.v1.LogEnded
+	(*MisdatedStretch)(nil),     // 16: proofline.v1.MisdatedStretch
+	(*Predecessor)(nil),         // 17: proofline.v1.Predecessor
+	(*EndLog)(nil),              // 18: proofline.v1.EndLog
+	(*TimeRepair)(nil),          // 19: proofline.v1.TimeRepair
+	(*Loss)(nil),                // 20: proofline.v1.Loss
+	(*RecordedLossReport)(nil),  // 21: proofline.v1.RecordedLossReport
+	(*LossReportList)(nil),      // 22: proofline.v1.LossReportList
+	(*ConfirmRecovery)(nil),     // 23: proofline.v1.ConfirmRecovery
+	(*InheritedRow)(nil),        // 24: proofline.v1.InheritedRow
+	(*StateCommitment)(nil),     // 25: proofline.v1.StateCommitment
+	(*ErasureDeferred)(nil),     // 26: proofline.v1.ErasureDeferred
+	(*ErasureCarriedOut)(nil),   // 27: proofline.v1.ErasureCarriedOut
+	(*AccessRecorded)(nil),      // 28: proofline.v1.AccessRecorded
+	(*Attestation)(nil),         // 29: proofline.v1.Attestation
+	(*SessionPosition)(nil),     // 30: proofline.v1.SessionPosition
+	(*EarlierSession)(nil),      // 31: proofline.v1.EarlierSession
+	(*RecordedEvent)(nil),       // 32: proofline.v1.RecordedEvent
+	(*BatchPosition)(nil),       // 33: proofline.v1.BatchPosition
+	(*Decision)(nil),            // 34: proofline.v1.Decision
+	(*Relations)(nil),           // 35: proofline.v1.Relations
+	(*TokenGrant)(nil),          // 36: proofline.v1.TokenGrant
+	(*Finding)(nil),             // 37: proofline.v1.Finding
+	(*Genesis)(nil),             // 38: proofline.v1.Genesis
+	(*OperatorKey)(nil),         // 39: proofline.v1.OperatorKey
+	(*NodeKey)(nil),             // 40: proofline.v1.NodeKey
+	(*RoleGrant)(nil),           // 41: proofline.v1.RoleGrant
+	(*Rejection)(nil),           // 42: proofline.v1.Rejection
+	(*Equivocation)(nil),        // 43: proofline.v1.Equivocation
+	(*LaneOpened)(nil),          // 44: proofline.v1.LaneOpened
+	(*SignedOpenLane)(nil),      // 45: proofline.v1.SignedOpenLane
+	(*LaneClosed)(nil),          // 46: proofline.v1.LaneClosed
+	(*Batch)(nil),               // 47: proofline.v1.Batch
+	(*BatchStatement)(nil),      // 48: proofline.v1.BatchStatement
+	(*SignedCommand)(nil),       // 49: proofline.v1.SignedCommand
+	(*CommandSignature)(nil),    // 50: proofline.v1.CommandSignature
+	(*Command)(nil),             // 51: proofline.v1.Command
+	(*RaiseApplyVersion)(nil),   // 52: proofline.v1.RaiseApplyVersion
+	(*RegisterCollector)(nil),   // 53: proofline.v1.RegisterCollector
+	(*SetPrivacyCheck)(nil),     // 54: proofline.v1.SetPrivacyCheck
+	(*ChangePseudonymKeys)(nil), // 55: proofline.v1.ChangePseudonymKeys
+	(*RevokeCollector)(nil),     // 56: proofline.v1.RevokeCollector
+	(*RegisterTokenKey)(nil),    // 57: proofline.v1.RegisterTokenKey
+	(*TokenKey)(nil),            // 58: proofline.v1.TokenKey
+	(*RevokeTokenKey)(nil),      // 59: proofline.v1.RevokeTokenKey
+	(*RegisterAgent)(nil),       // 60: proofline.v1.RegisterAgent
+	(*RevokeAgent)(nil),         // 61: proofline.v1.RevokeAgent
+	(*RegisterOperator)(nil),    // 62: proofline.v1.RegisterOperator
+	(*RevokeOperator)(nil),      // 63: proofline.v1.RevokeOperator
+	(*GrantRole)(nil),           // 64: proofline.v1.GrantRole
+	(*RevokeRole)(nil),          // 65: proofline.v1.RevokeRole
+	(*RegisterNode)(nil),        // 66: proofline.v1.RegisterNode
+	(*RetireNode)(nil),          // 67: proofline.v1.RetireNode
+	(*SealSession)(nil),         // 68: proofline.v1.SealSession
+	(*ActivateRules)(nil),       // 69: proofline.v1.ActivateRules
+	(*ActivateExceptions)(nil),  // 70: proofline.v1.ActivateExceptions
+	(*RuleBundle)(nil),          // 71: proofline.v1.RuleBundle
+	(*BundledFile)(nil),         // 72: proofline.v1.BundledFile
+	(*StageRules)(nil),          // 73: proofline.v1.StageRules
+	(*DeclarePurpose)(nil),      // 74: proofline.v1.DeclarePurpose
+	(*ResolveApproval)(nil),     // 75: proofline.v1.ResolveApproval
+	(*WithdrawApproval)(nil),    // 76: proofline.v1.WithdrawApproval
+	(*PinTool)(nil),             // 77: proofline.v1.PinTool
+	(*RegisterServer)(nil),      // 78: proofline.v1.RegisterServer
+	(*ChangeAgentState)(nil),    // 79: proofline.v1.ChangeAgentState
+	(*SignOffReview)(nil),       // 80: proofline.v1.SignOffReview
+	(*OpenIncident)(nil),        // 81: proofline.v1.OpenIncident
+	(*AdvanceIncident)(nil),     // 82: proofline.v1.AdvanceIncident
+	(*PlaceHold)(nil),           // 83: proofline.v1.PlaceHold
+	(*ReleaseHold)(nil),         // 84: proofline.v1.ReleaseHold
+	(*ProvenEntry)(nil),         // 85: proofline.v1.ProvenEntry
+	(*SessionProof)(nil),        // 86: proofline.v1.SessionProof
+	(*SessionEvidence)(nil),     // 87: proofline.v1.SessionEvidence
+	(*SessionMember)(nil),       // 88: proofline.v1.SessionMember
+	(*Containment)(nil),         // 89: proofline.v1.Containment
+	(*OutletDelivery)(nil),      // 90: proofline.v1.OutletDelivery
+	(*RegisterPasskey)(nil),     // 91: proofline.v1.RegisterPasskey
+	(Verdict)(0),                // 92: proofline.v1.Verdict
+	(Severity)(0),               // 93: proofline.v1.Severity
+	(*PasskeyAssertion)(nil),    // 94: proofline.v1.PasskeyAssertion
+	(*Contain)(nil),             // 95: proofline.v1.Contain
+	(*Release)(nil),             // 96: proofline.v1.Release
+	(*RegisterOutlet)(nil),      // 97: proofline.v1.RegisterOutlet
+	(*RemoveOutlet)(nil),        // 98: proofline.v1.RemoveOutlet
+	(*ResumeOutlet)(nil),        // 99: proofline.v1.ResumeOutlet
+	(*VerifyOutlet)(nil),        // 100: proofline.v1.VerifyOutlet
+	(*RevokePasskey)(nil),       // 101: proofline.v1.RevokePasskey
+	(*EraseSubject)(nil),        // 102: proofline.v1.EraseSubject
+	(*SetRetention)(nil),        // 103: proofline.v1.SetRetention
+	(*ErasePayloads)(nil),       // 104: proofline.v1.ErasePayloads
+	(*WithdrawErasure)(nil),     // 105: proofline.v1.WithdrawErasure
+	(Vantage)(0),                // 106: proofline.v1.Vantage
+	(*Deployment)(nil),          // 107: proofline.v1.Deployment
+	(Classification)(0),         // 108: proofline.v1.Classification
+	(*Target)(nil),              // 109: proofline.v1.Target
 }
 var file_proofline_v1_entry_proto_depIdxs = []int32{
-	29,  // 0: proofline.v1.EntryCore.session:type_name -> proofline.v1.SessionPosition
-	33,  // 1: proofline.v1.EntryCore.decision:type_name -> proofline.v1.Decision
-	31,  // 2: proofline.v1.EntryCore.event:type_name -> proofline.v1.RecordedEvent
-	37,  // 3: proofline.v1.EntryCore.genesis:type_name -> proofline.v1.Genesis
-	48,  // 4: proofline.v1.EntryCore.command:type_name -> proofline.v1.SignedCommand
-	41,  // 5: proofline.v1.EntryCore.rejection:type_name -> proofline.v1.Rejection
-	42,  // 6: proofline.v1.EntryCore.equivocation:type_name -> proofline.v1.Equivocation
-	43,  // 7: proofline.v1.EntryCore.lane_opened:type_name -> proofline.v1.LaneOpened
-	45,  // 8: proofline.v1.EntryCore.lane_closed:type_name -> proofline.v1.LaneClosed
-	85,  // 9: proofline.v1.EntryCore.containment:type_name -> proofline.v1.Containment
-	86,  // 10: proofline.v1.EntryCore.outlet_delivery:type_name -> proofline.v1.OutletDelivery
+	30,  // 0: proofline.v1.EntryCore.session:type_name -> proofline.v1.SessionPosition
+	34,  // 1: proofline.v1.EntryCore.decision:type_name -> proofline.v1.Decision
+	32,  // 2: proofline.v1.EntryCore.event:type_name -> proofline.v1.RecordedEvent
+	38,  // 3: proofline.v1.EntryCore.genesis:type_name -> proofline.v1.Genesis
+	49,  // 4: proofline.v1.EntryCore.command:type_name -> proofline.v1.SignedCommand
+	42,  // 5: proofline.v1.EntryCore.rejection:type_name -> proofline.v1.Rejection
+	43,  // 6: proofline.v1.EntryCore.equivocation:type_name -> proofline.v1.Equivocation
+	44,  // 7: proofline.v1.EntryCore.lane_opened:type_name -> proofline.v1.LaneOpened
+	46,  // 8: proofline.v1.EntryCore.lane_closed:type_name -> proofline.v1.LaneClosed
+	89,  // 9: proofline.v1.EntryCore.containment:type_name -> proofline.v1.Containment
+	90,  // 10: proofline.v1.EntryCore.outlet_delivery:type_name -> proofline.v1.OutletDelivery
 	25,  // 11: proofline.v1.EntryCore.state_commitment:type_name -> proofline.v1.StateCommitment
-	27,  // 12: proofline.v1.EntryCore.access_recorded:type_name -> proofline.v1.AccessRecorded
+	28,  // 12: proofline.v1.EntryCore.access_recorded:type_name -> proofline.v1.AccessRecorded
 	26,  // 13: proofline.v1.EntryCore.erasure_deferred:type_name -> proofline.v1.ErasureDeferred
 	15,  // 14: proofline.v1.EntryCore.log_ended:type_name -> proofline.v1.LogEnded
-	52,  // 15: proofline.v1.EntryCore.inherited_collector:type_name -> proofline.v1.RegisterCollector
-	87,  // 16: proofline.v1.EntryCore.inherited_passkey:type_name -> proofline.v1.RegisterPasskey
-	16,  // 17: proofline.v1.LogEnded.misdated:type_name -> proofline.v1.MisdatedStretch
-	48,  // 18: proofline.v1.Predecessor.order:type_name -> proofline.v1.SignedCommand
-	16,  // 19: proofline.v1.Predecessor.misdated:type_name -> proofline.v1.MisdatedStretch
-	20,  // 20: proofline.v1.EndLog.loss:type_name -> proofline.v1.Loss
-	19,  // 21: proofline.v1.EndLog.time_repair:type_name -> proofline.v1.TimeRepair
-	39,  // 22: proofline.v1.Loss.nodes:type_name -> proofline.v1.NodeKey
-	48,  // 23: proofline.v1.Loss.later_commands:type_name -> proofline.v1.SignedCommand
-	21,  // 24: proofline.v1.LossReportList.reports:type_name -> proofline.v1.RecordedLossReport
-	48,  // 25: proofline.v1.ErasureDeferred.command:type_name -> proofline.v1.SignedCommand
-	0,   // 26: proofline.v1.AccessRecorded.kind:type_name -> proofline.v1.AccessKind
-	30,  // 27: proofline.v1.SessionPosition.continues:type_name -> proofline.v1.EarlierSession
-	32,  // 28: proofline.v1.RecordedEvent.at:type_name -> proofline.v1.BatchPosition
-	88,  // 29: proofline.v1.Decision.verdict:type_name -> proofline.v1.Verdict
-	36,  // 30: proofline.v1.Decision.findings:type_name -> proofline.v1.Finding
-	35,  // 31: proofline.v1.Decision.token:type_name -> proofline.v1.TokenGrant
-	34,  // 32: proofline.v1.Decision.relations:type_name -> proofline.v1.Relations
-	1,   // 33: proofline.v1.Relations.result:type_name -> proofline.v1.CallResult
-	2,   // 34: proofline.v1.Relations.exceeded:type_name -> proofline.v1.ExceededLimit
-	3,   // 35: proofline.v1.TokenGrant.refusal:type_name -> proofline.v1.TokenRefusal
-	89,  // 36: proofline.v1.Finding.severity:type_name -> proofline.v1.Severity
-	4,   // 37: proofline.v1.Finding.kind:type_name -> proofline.v1.FindingKind
-	38,  // 38: proofline.v1.Genesis.operators:type_name -> proofline.v1.OperatorKey
-	39,  // 39: proofline.v1.Genesis.nodes:type_name -> proofline.v1.NodeKey
-	40,  // 40: proofline.v1.Genesis.grants:type_name -> proofline.v1.RoleGrant
-	17,  // 41: proofline.v1.Genesis.predecessor:type_name -> proofline.v1.Predecessor
-	5,   // 42: proofline.v1.OperatorKey.roles:type_name -> proofline.v1.OperatorRole
-	6,   // 43: proofline.v1.RoleGrant.role:type_name -> proofline.v1.Role
-	32,  // 44: proofline.v1.Rejection.at:type_name -> proofline.v1.BatchPosition
-	7,   // 45: proofline.v1.Rejection.reason:type_name -> proofline.v1.RejectionReason
-	47,  // 46: proofline.v1.Equivocation.second:type_name -> proofline.v1.BatchStatement
-	44,  // 47: proofline.v1.LaneOpened.request:type_name -> proofline.v1.SignedOpenLane
-	32,  // 48: proofline.v1.LaneClosed.at:type_name -> proofline.v1.BatchPosition
-	49,  // 49: proofline.v1.SignedCommand.signatures:type_name -> proofline.v1.CommandSignature
-	90,  // 50: proofline.v1.CommandSignature.passkey:type_name -> proofline.v1.PasskeyAssertion
-	52,  // 51: proofline.v1.Command.register_collector:type_name -> proofline.v1.RegisterCollector
-	53,  // 52: proofline.v1.Command.revoke_collector:type_name -> proofline.v1.RevokeCollector
-	57,  // 53: proofline.v1.Command.register_agent:type_name -> proofline.v1.RegisterAgent
-	58,  // 54: proofline.v1.Command.revoke_agent:type_name -> proofline.v1.RevokeAgent
-	59,  // 55: proofline.v1.Command.register_operator:type_name -> proofline.v1.RegisterOperator
-	60,  // 56: proofline.v1.Command.revoke_operator:type_name -> proofline.v1.RevokeOperator
-	61,  // 57: proofline.v1.Command.grant_role:type_name -> proofline.v1.GrantRole
-	62,  // 58: proofline.v1.Command.revoke_role:type_name -> proofline.v1.RevokeRole
-	63,  // 59: proofline.v1.Command.register_node:type_name -> proofline.v1.RegisterNode
-	64,  // 60: proofline.v1.Command.retire_node:type_name -> proofline.v1.RetireNode
-	65,  // 61: proofline.v1.Command.seal_session:type_name -> proofline.v1.SealSession
-	91,  // 62: proofline.v1.Command.contain:type_name -> proofline.v1.Contain
-	92,  // 63: proofline.v1.Command.release:type_name -> proofline.v1.Release
-	93,  // 64: proofline.v1.Command.register_outlet:type_name -> proofline.v1.RegisterOutlet
-	94,  // 65: proofline.v1.Command.remove_outlet:type_name -> proofline.v1.RemoveOutlet
-	95,  // 66: proofline.v1.Command.resume_outlet:type_name -> proofline.v1.ResumeOutlet
-	96,  // 67: proofline.v1.Command.verify_outlet:type_name -> proofline.v1.VerifyOutlet
-	87,  // 68: proofline.v1.Command.register_passkey:type_name -> proofline.v1.RegisterPasskey
-	97,  // 69: proofline.v1.Command.revoke_passkey:type_name -> proofline.v1.RevokePasskey
-	66,  // 70: proofline.v1.Command.activate_rules:type_name -> proofline.v1.ActivateRules
-	70,  // 71: proofline.v1.Command.declare_purpose:type_name -> proofline.v1.DeclarePurpose
-	71,  // 72: proofline.v1.Command.resolve_approval:type_name -> proofline.v1.ResolveApproval
-	72,  // 73: proofline.v1.Command.withdraw_approval:type_name -> proofline.v1.WithdrawApproval
-	73,  // 74: proofline.v1.Command.pin_tool:type_name -> proofline.v1.PinTool
-	69,  // 75: proofline.v1.Command.stage_rules:type_name -> proofline.v1.StageRules
-	74,  // 76: proofline.v1.Command.register_server:type_name -> proofline.v1.RegisterServer
-	75,  // 77: proofline.v1.Command.change_agent_state:type_name -> proofline.v1.ChangeAgentState
-	77,  // 78: proofline.v1.Command.open_incident:type_name -> proofline.v1.OpenIncident
-	78,  // 79: proofline.v1.Command.advance_incident:type_name -> proofline.v1.AdvanceIncident
-	79,  // 80: proofline.v1.Command.place_hold:type_name -> proofline.v1.PlaceHold
-	80,  // 81: proofline.v1.Command.release_hold:type_name -> proofline.v1.ReleaseHold
-	76,  // 82: proofline.v1.Command.sign_off_review:type_name -> proofline.v1.SignOffReview
-	54,  // 83: proofline.v1.Command.register_token_key:type_name -> proofline.v1.RegisterTokenKey
-	56,  // 84: proofline.v1.Command.revoke_token_key:type_name -> proofline.v1.RevokeTokenKey
-	98,  // 85: proofline.v1.Command.erase_subject:type_name -> proofline.v1.EraseSubject
-	99,  // 86: proofline.v1.Command.set_retention:type_name -> proofline.v1.SetRetention
-	100, // 87: proofline.v1.Command.erase_payloads:type_name -> proofline.v1.ErasePayloads
-	51,  // 88: proofline.v1.Command.raise_apply_version:type_name -> proofline.v1.RaiseApplyVersion
-	18,  // 89: proofline.v1.Command.end_log:type_name -> proofline.v1.EndLog
-	23,  // 90: proofline.v1.Command.confirm_recovery:type_name -> proofline.v1.ConfirmRecovery
-	101, // 91: proofline.v1.RegisterCollector.vantages:type_name -> proofline.v1.Vantage
-	55,  // 92: proofline.v1.RegisterTokenKey.key:type_name -> proofline.v1.TokenKey
-	8,   // 93: proofline.v1.TokenKey.algorithm:type_name -> proofline.v1.TokenAlgorithm
-	102, // 94: proofline.v1.RegisterAgent.deployment:type_name -> proofline.v1.Deployment
-	38,  // 95: proofline.v1.RegisterOperator.operator:type_name -> proofline.v1.OperatorKey
-	40,  // 96: proofline.v1.GrantRole.grant:type_name -> proofline.v1.RoleGrant
-	40,  // 97: proofline.v1.RevokeRole.grant:type_name -> proofline.v1.RoleGrant
-	39,  // 98: proofline.v1.RegisterNode.node:type_name -> proofline.v1.NodeKey
-	67,  // 99: proofline.v1.ActivateRules.bundle:type_name -> proofline.v1.RuleBundle
-	68,  // 100: proofline.v1.RuleBundle.files:type_name -> proofline.v1.BundledFile
-	103, // 101: proofline.v1.DeclarePurpose.classification_max:type_name -> proofline.v1.Classification
-	88,  // 102: proofline.v1.ResolveApproval.verdict:type_name -> proofline.v1.Verdict
-	9,   // 103: proofline.v1.ChangeAgentState.state:type_name -> proofline.v1.AgentState
-	10,  // 104: proofline.v1.SignOffReview.decision:type_name -> proofline.v1.ReviewDecision
-	89,  // 105: proofline.v1.OpenIncident.severity:type_name -> proofline.v1.Severity
-	11,  // 106: proofline.v1.AdvanceIncident.stage:type_name -> proofline.v1.IncidentStage
-	12,  // 107: proofline.v1.AdvanceIncident.cause:type_name -> proofline.v1.IncidentCause
-	104, // 108: proofline.v1.PlaceHold.target:type_name -> proofline.v1.Target
-	81,  // 109: proofline.v1.SessionProof.last:type_name -> proofline.v1.ProvenEntry
-	84,  // 110: proofline.v1.SessionEvidence.members:type_name -> proofline.v1.SessionMember
-	47,  // 111: proofline.v1.SessionEvidence.statements:type_name -> proofline.v1.BatchStatement
-	81,  // 112: proofline.v1.SessionEvidence.last:type_name -> proofline.v1.ProvenEntry
-	81,  // 113: proofline.v1.SessionEvidence.registrations:type_name -> proofline.v1.ProvenEntry
-	83,  // 114: proofline.v1.SessionEvidence.earlier:type_name -> proofline.v1.SessionEvidence
-	21,  // 115: proofline.v1.SessionEvidence.loss_reports:type_name -> proofline.v1.RecordedLossReport
-	116, // [116:116] is the sub-list for method output_type
-	116, // [116:116] is the sub-list for method input_type
-	116, // [116:116] is the sub-list for extension type_name
-	116, // [116:116] is the sub-list for extension extendee
-	0,   // [0:116] is the sub-list for field type_name
+	53,  // 15: proofline.v1.EntryCore.inherited_collector:type_name -> proofline.v1.RegisterCollector
+	91,  // 16: proofline.v1.EntryCore.inherited_passkey:type_name -> proofline.v1.RegisterPasskey
+	27,  // 17: proofline.v1.EntryCore.erasure_carried_out:type_name -> proofline.v1.ErasureCarriedOut
+	16,  // 18: proofline.v1.LogEnded.misdated:type_name -> proofline.v1.MisdatedStretch
+	49,  // 19: proofline.v1.Predecessor.order:type_name -> proofline.v1.SignedCommand
+	16,  // 20: proofline.v1.Predecessor.misdated:type_name -> proofline.v1.MisdatedStretch
+	20,  // 21: proofline.v1.EndLog.loss:type_name -> proofline.v1.Loss
+	19,  // 22: proofline.v1.EndLog.time_repair:type_name -> proofline.v1.TimeRepair
+	40,  // 23: proofline.v1.Loss.nodes:type_name -> proofline.v1.NodeKey
+	49,  // 24: proofline.v1.Loss.later_commands:type_name -> proofline.v1.SignedCommand
+	21,  // 25: proofline.v1.LossReportList.reports:type_name -> proofline.v1.RecordedLossReport
+	49,  // 26: proofline.v1.ErasureDeferred.command:type_name -> proofline.v1.SignedCommand
+	0,   // 27: proofline.v1.AccessRecorded.kind:type_name -> proofline.v1.AccessKind
+	31,  // 28: proofline.v1.SessionPosition.continues:type_name -> proofline.v1.EarlierSession
+	33,  // 29: proofline.v1.RecordedEvent.at:type_name -> proofline.v1.BatchPosition
+	92,  // 30: proofline.v1.Decision.verdict:type_name -> proofline.v1.Verdict
+	37,  // 31: proofline.v1.Decision.findings:type_name -> proofline.v1.Finding
+	36,  // 32: proofline.v1.Decision.token:type_name -> proofline.v1.TokenGrant
+	35,  // 33: proofline.v1.Decision.relations:type_name -> proofline.v1.Relations
+	1,   // 34: proofline.v1.Relations.result:type_name -> proofline.v1.CallResult
+	2,   // 35: proofline.v1.Relations.exceeded:type_name -> proofline.v1.ExceededLimit
+	3,   // 36: proofline.v1.TokenGrant.refusal:type_name -> proofline.v1.TokenRefusal
+	93,  // 37: proofline.v1.Finding.severity:type_name -> proofline.v1.Severity
+	4,   // 38: proofline.v1.Finding.kind:type_name -> proofline.v1.FindingKind
+	39,  // 39: proofline.v1.Genesis.operators:type_name -> proofline.v1.OperatorKey
+	40,  // 40: proofline.v1.Genesis.nodes:type_name -> proofline.v1.NodeKey
+	41,  // 41: proofline.v1.Genesis.grants:type_name -> proofline.v1.RoleGrant
+	17,  // 42: proofline.v1.Genesis.predecessor:type_name -> proofline.v1.Predecessor
+	5,   // 43: proofline.v1.OperatorKey.roles:type_name -> proofline.v1.OperatorRole
+	6,   // 44: proofline.v1.RoleGrant.role:type_name -> proofline.v1.Role
+	33,  // 45: proofline.v1.Rejection.at:type_name -> proofline.v1.BatchPosition
+	7,   // 46: proofline.v1.Rejection.reason:type_name -> proofline.v1.RejectionReason
+	48,  // 47: proofline.v1.Equivocation.second:type_name -> proofline.v1.BatchStatement
+	45,  // 48: proofline.v1.LaneOpened.request:type_name -> proofline.v1.SignedOpenLane
+	33,  // 49: proofline.v1.LaneClosed.at:type_name -> proofline.v1.BatchPosition
+	50,  // 50: proofline.v1.SignedCommand.signatures:type_name -> proofline.v1.CommandSignature
+	94,  // 51: proofline.v1.CommandSignature.passkey:type_name -> proofline.v1.PasskeyAssertion
+	53,  // 52: proofline.v1.Command.register_collector:type_name -> proofline.v1.RegisterCollector
+	56,  // 53: proofline.v1.Command.revoke_collector:type_name -> proofline.v1.RevokeCollector
+	60,  // 54: proofline.v1.Command.register_agent:type_name -> proofline.v1.RegisterAgent
+	61,  // 55: proofline.v1.Command.revoke_agent:type_name -> proofline.v1.RevokeAgent
+	62,  // 56: proofline.v1.Command.register_operator:type_name -> proofline.v1.RegisterOperator
+	63,  // 57: proofline.v1.Command.revoke_operator:type_name -> proofline.v1.RevokeOperator
+	64,  // 58: proofline.v1.Command.grant_role:type_name -> proofline.v1.GrantRole
+	65,  // 59: proofline.v1.Command.revoke_role:type_name -> proofline.v1.RevokeRole
+	66,  // 60: proofline.v1.Command.register_node:type_name -> proofline.v1.RegisterNode
+	67,  // 61: proofline.v1.Command.retire_node:type_name -> proofline.v1.RetireNode
+	68,  // 62: proofline.v1.Command.seal_session:type_name -> proofline.v1.SealSession
+	95,  // 63: proofline.v1.Command.contain:type_name -> proofline.v1.Contain
+	96,  // 64: proofline.v1.Command.release:type_name -> proofline.v1.Release
+	97,  // 65: proofline.v1.Command.register_outlet:type_name -> proofline.v1.RegisterOutlet
+	98,  // 66: proofline.v1.Command.remove_outlet:type_name -> proofline.v1.RemoveOutlet
+	99,  // 67: proofline.v1.Command.resume_outlet:type_name -> proofline.v1.ResumeOutlet
+	100, // 68: proofline.v1.Command.verify_outlet:type_name -> proofline.v1.VerifyOutlet
+	91,  // 69: proofline.v1.Command.register_passkey:type_name -> proofline.v1.RegisterPasskey
+	101, // 70: proofline.v1.Command.revoke_passkey:type_name -> proofline.v1.RevokePasskey
+	69,  // 71: proofline.v1.Command.activate_rules:type_name -> proofline.v1.ActivateRules
+	74,  // 72: proofline.v1.Command.declare_purpose:type_name -> proofline.v1.DeclarePurpose
+	75,  // 73: proofline.v1.Command.resolve_approval:type_name -> proofline.v1.ResolveApproval
+	76,  // 74: proofline.v1.Command.withdraw_approval:type_name -> proofline.v1.WithdrawApproval
+	77,  // 75: proofline.v1.Command.pin_tool:type_name -> proofline.v1.PinTool
+	73,  // 76: proofline.v1.Command.stage_rules:type_name -> proofline.v1.StageRules
+	70,  // 77: proofline.v1.Command.activate_exceptions:type_name -> proofline.v1.ActivateExceptions
+	78,  // 78: proofline.v1.Command.register_server:type_name -> proofline.v1.RegisterServer
+	79,  // 79: proofline.v1.Command.change_agent_state:type_name -> proofline.v1.ChangeAgentState
+	81,  // 80: proofline.v1.Command.open_incident:type_name -> proofline.v1.OpenIncident
+	82,  // 81: proofline.v1.Command.advance_incident:type_name -> proofline.v1.AdvanceIncident
+	83,  // 82: proofline.v1.Command.place_hold:type_name -> proofline.v1.PlaceHold
+	84,  // 83: proofline.v1.Command.release_hold:type_name -> proofline.v1.ReleaseHold
+	80,  // 84: proofline.v1.Command.sign_off_review:type_name -> proofline.v1.SignOffReview
+	57,  // 85: proofline.v1.Command.register_token_key:type_name -> proofline.v1.RegisterTokenKey
+	59,  // 86: proofline.v1.Command.revoke_token_key:type_name -> proofline.v1.RevokeTokenKey
+	55,  // 87: proofline.v1.Command.change_pseudonym_keys:type_name -> proofline.v1.ChangePseudonymKeys
+	54,  // 88: proofline.v1.Command.set_privacy_check:type_name -> proofline.v1.SetPrivacyCheck
+	102, // 89: proofline.v1.Command.erase_subject:type_name -> proofline.v1.EraseSubject
+	103, // 90: proofline.v1.Command.set_retention:type_name -> proofline.v1.SetRetention
+	104, // 91: proofline.v1.Command.erase_payloads:type_name -> proofline.v1.ErasePayloads
+	105, // 92: proofline.v1.Command.withdraw_erasure:type_name -> proofline.v1.WithdrawErasure
+	52,  // 93: proofline.v1.Command.raise_apply_version:type_name -> proofline.v1.RaiseApplyVersion
+	18,  // 94: proofline.v1.Command.end_log:type_name -> proofline.v1.EndLog
+	23,  // 95: proofline.v1.Command.confirm_recovery:type_name -> proofline.v1.ConfirmRecovery
+	106, // 96: proofline.v1.RegisterCollector.vantages:type_name -> proofline.v1.Vantage
+	58,  // 97: proofline.v1.RegisterTokenKey.key:type_name -> proofline.v1.TokenKey
+	8,   // 98: proofline.v1.TokenKey.algorithm:type_name -> proofline.v1.TokenAlgorithm
+	107, // 99: proofline.v1.RegisterAgent.deployment:type_name -> proofline.v1.Deployment
+	39,  // 100: proofline.v1.RegisterOperator.operator:type_name -> proofline.v1.OperatorKey
+	41,  // 101: proofline.v1.GrantRole.grant:type_name -> proofline.v1.RoleGrant
+	41,  // 102: proofline.v1.RevokeRole.grant:type_name -> proofline.v1.RoleGrant
+	40,  // 103: proofline.v1.RegisterNode.node:type_name -> proofline.v1.NodeKey
+	71,  // 104: proofline.v1.ActivateRules.bundle:type_name -> proofline.v1.RuleBundle
+	71,  // 105: proofline.v1.ActivateExceptions.bundle:type_name -> proofline.v1.RuleBundle
+	72,  // 106: proofline.v1.RuleBundle.files:type_name -> proofline.v1.BundledFile
+	108, // 107: proofline.v1.DeclarePurpose.classification_max:type_name -> proofline.v1.Classification
+	92,  // 108: proofline.v1.ResolveApproval.verdict:type_name -> proofline.v1.Verdict
+	9,   // 109: proofline.v1.ChangeAgentState.state:type_name -> proofline.v1.AgentState
+	10,  // 110: proofline.v1.SignOffReview.decision:type_name -> proofline.v1.ReviewDecision
+	93,  // 111: proofline.v1.OpenIncident.severity:type_name -> proofline.v1.Severity
+	11,  // 112: proofline.v1.AdvanceIncident.stage:type_name -> proofline.v1.IncidentStage
+	12,  // 113: proofline.v1.AdvanceIncident.cause:type_name -> proofline.v1.IncidentCause
+	109, // 114: proofline.v1.PlaceHold.target:type_name -> proofline.v1.Target
+	85,  // 115: proofline.v1.SessionProof.last:type_name -> proofline.v1.ProvenEntry
+	88,  // 116: proofline.v1.SessionEvidence.members:type_name -> proofline.v1.SessionMember
+	48,  // 117: proofline.v1.SessionEvidence.statements:type_name -> proofline.v1.BatchStatement
+	85,  // 118: proofline.v1.SessionEvidence.last:type_name -> proofline.v1.ProvenEntry
+	85,  // 119: proofline.v1.SessionEvidence.registrations:type_name -> proofline.v1.ProvenEntry
+	87,  // 120: proofline.v1.SessionEvidence.earlier:type_name -> proofline.v1.SessionEvidence
+	21,  // 121: proofline.v1.SessionEvidence.loss_reports:type_name -> proofline.v1.RecordedLossReport
+	122, // [122:122] is the sub-list for method output_type
+	122, // [122:122] is the sub-list for method input_type
+	122, // [122:122] is the sub-list for extension type_name
+	122, // [122:122] is the sub-list for extension extendee
+	0,   // [0:122] is the sub-list for field type_name
 }
 
 func init() { file_proofline_v1_entry_proto_init() }
@@ -7809,9 +8219,10 @@ func file_proofline_v1_entry_proto_init() {
 		(*EntryCore_LogEnded)(nil),
 		(*EntryCore_InheritedCollector)(nil),
 		(*EntryCore_InheritedPasskey)(nil),
+		(*EntryCore_ErasureCarriedOut)(nil),
 	}
 	file_proofline_v1_entry_proto_msgTypes[12].OneofWrappers = []any{}
-	file_proofline_v1_entry_proto_msgTypes[37].OneofWrappers = []any{
+	file_proofline_v1_entry_proto_msgTypes[38].OneofWrappers = []any{
 		(*Command_RegisterCollector)(nil),
 		(*Command_RevokeCollector)(nil),
 		(*Command_RegisterAgent)(nil),
@@ -7837,6 +8248,7 @@ func file_proofline_v1_entry_proto_init() {
 		(*Command_WithdrawApproval)(nil),
 		(*Command_PinTool)(nil),
 		(*Command_StageRules)(nil),
+		(*Command_ActivateExceptions)(nil),
 		(*Command_RegisterServer)(nil),
 		(*Command_ChangeAgentState)(nil),
 		(*Command_OpenIncident)(nil),
@@ -7846,9 +8258,12 @@ func file_proofline_v1_entry_proto_init() {
 		(*Command_SignOffReview)(nil),
 		(*Command_RegisterTokenKey)(nil),
 		(*Command_RevokeTokenKey)(nil),
+		(*Command_ChangePseudonymKeys)(nil),
+		(*Command_SetPrivacyCheck)(nil),
 		(*Command_EraseSubject)(nil),
 		(*Command_SetRetention)(nil),
 		(*Command_ErasePayloads)(nil),
+		(*Command_WithdrawErasure)(nil),
 		(*Command_RaiseApplyVersion)(nil),
 		(*Command_EndLog)(nil),
 		(*Command_ConfirmRecovery)(nil),
@@ -7859,7 +8274,7 @@ func file_proofline_v1_entry_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proofline_v1_entry_proto_rawDesc), len(file_proofline_v1_entry_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   72,
+			NumMessages:   76,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

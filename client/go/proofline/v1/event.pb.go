@@ -1241,6 +1241,7 @@ type Event struct {
 	TokenRequest    *TokenRequest          `protobuf:"bytes,15,opt,name=token_request,json=tokenRequest,proto3" json:"token_request,omitempty"`          // of an intent: its collector signs an access token if the decision grants one. From apply version 4
 	Request         *CallerRequest         `protobuf:"bytes,16,opt,name=request,proto3" json:"request,omitempty"`                                        // names it alike in all collectors that share the tenant's keys. From apply version 5
 	Unasked         bool                   `protobuf:"varint,17,opt,name=unasked,proto3" json:"unasked,omitempty"`                                       // of an intent: the call has run, so the verdict stops nothing. From apply version 5
+	Filtered        *FilterMark            `protobuf:"bytes,18,opt,name=filtered,proto3" json:"filtered,omitempty"`                                      // on the first event of a batch: all its events have passed Proofline's privacy filter. From apply version 7
 	// Types that are valid to be assigned to Body:
 	//
 	//	*Event_RunStarted
@@ -1419,6 +1420,13 @@ func (x *Event) GetUnasked() bool {
 		return x.Unasked
 	}
 	return false
+}
+
+func (x *Event) GetFiltered() *FilterMark {
+	if x != nil {
+		return x.Filtered
+	}
+	return nil
 }
 
 func (x *Event) GetBody() isEvent_Body {
@@ -1792,6 +1800,51 @@ func (*Event_Annotation) isEvent_Body() {}
 
 func (*Event_LossReport) isEvent_Body() {}
 
+// The leader does not check a batch with this mark for secrets and addresses.
+type FilterMark struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	PseudonymKey  []byte                 `protobuf:"bytes,1,opt,name=pseudonym_key,json=pseudonymKey,proto3" json:"pseudonym_key,omitempty"` // 4 bytes: the fingerprint of the filter's current key for the tenant; empty if it has none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FilterMark) Reset() {
+	*x = FilterMark{}
+	mi := &file_proofline_v1_event_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FilterMark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FilterMark) ProtoMessage() {}
+
+func (x *FilterMark) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_event_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FilterMark.ProtoReflect.Descriptor instead.
+func (*FilterMark) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *FilterMark) GetPseudonymKey() []byte {
+	if x != nil {
+		return x.PseudonymKey
+	}
+	return nil
+}
+
 // A collector that describes calls by what their session saw earlier, as a relay does, names that memory in the session's events. The ledger
 // then notices when a second memory of the same vantage serves the session, an ancestor or a descendant. Each field has at most 16 bytes.
 type CollectorMemory struct {
@@ -1810,7 +1863,7 @@ type CollectorMemory struct {
 
 func (x *CollectorMemory) Reset() {
 	*x = CollectorMemory{}
-	mi := &file_proofline_v1_event_proto_msgTypes[1]
+	mi := &file_proofline_v1_event_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +1875,7 @@ func (x *CollectorMemory) String() string {
 func (*CollectorMemory) ProtoMessage() {}
 
 func (x *CollectorMemory) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[1]
+	mi := &file_proofline_v1_event_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +1888,7 @@ func (x *CollectorMemory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectorMemory.ProtoReflect.Descriptor instead.
 func (*CollectorMemory) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{1}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *CollectorMemory) GetId() []byte {
@@ -1908,7 +1961,7 @@ type TokenRequest struct {
 
 func (x *TokenRequest) Reset() {
 	*x = TokenRequest{}
-	mi := &file_proofline_v1_event_proto_msgTypes[2]
+	mi := &file_proofline_v1_event_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1920,7 +1973,7 @@ func (x *TokenRequest) String() string {
 func (*TokenRequest) ProtoMessage() {}
 
 func (x *TokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[2]
+	mi := &file_proofline_v1_event_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1933,7 +1986,7 @@ func (x *TokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRequest.ProtoReflect.Descriptor instead.
 func (*TokenRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{2}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TokenRequest) GetAudience() string {
@@ -1984,7 +2037,7 @@ type SessionRef struct {
 
 func (x *SessionRef) Reset() {
 	*x = SessionRef{}
-	mi := &file_proofline_v1_event_proto_msgTypes[3]
+	mi := &file_proofline_v1_event_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1996,7 +2049,7 @@ func (x *SessionRef) String() string {
 func (*SessionRef) ProtoMessage() {}
 
 func (x *SessionRef) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[3]
+	mi := &file_proofline_v1_event_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2009,7 +2062,7 @@ func (x *SessionRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRef.ProtoReflect.Descriptor instead.
 func (*SessionRef) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{3}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SessionRef) GetSessionId() string {
@@ -2057,7 +2110,7 @@ type Alias struct {
 
 func (x *Alias) Reset() {
 	*x = Alias{}
-	mi := &file_proofline_v1_event_proto_msgTypes[4]
+	mi := &file_proofline_v1_event_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2069,7 +2122,7 @@ func (x *Alias) String() string {
 func (*Alias) ProtoMessage() {}
 
 func (x *Alias) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[4]
+	mi := &file_proofline_v1_event_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2082,7 +2135,7 @@ func (x *Alias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alias.ProtoReflect.Descriptor instead.
 func (*Alias) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{4}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Alias) GetKind() AliasKind {
@@ -2115,7 +2168,7 @@ type Attribution struct {
 
 func (x *Attribution) Reset() {
 	*x = Attribution{}
-	mi := &file_proofline_v1_event_proto_msgTypes[5]
+	mi := &file_proofline_v1_event_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2127,7 +2180,7 @@ func (x *Attribution) String() string {
 func (*Attribution) ProtoMessage() {}
 
 func (x *Attribution) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[5]
+	mi := &file_proofline_v1_event_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2140,7 +2193,7 @@ func (x *Attribution) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attribution.ProtoReflect.Descriptor instead.
 func (*Attribution) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{5}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Attribution) GetInitiator() *Principal {
@@ -2205,7 +2258,7 @@ type Principal struct {
 
 func (x *Principal) Reset() {
 	*x = Principal{}
-	mi := &file_proofline_v1_event_proto_msgTypes[6]
+	mi := &file_proofline_v1_event_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2217,7 +2270,7 @@ func (x *Principal) String() string {
 func (*Principal) ProtoMessage() {}
 
 func (x *Principal) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[6]
+	mi := &file_proofline_v1_event_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2230,7 +2283,7 @@ func (x *Principal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Principal.ProtoReflect.Descriptor instead.
 func (*Principal) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{6}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Principal) GetKind() PrincipalKind {
@@ -2279,7 +2332,7 @@ type Agent struct {
 
 func (x *Agent) Reset() {
 	*x = Agent{}
-	mi := &file_proofline_v1_event_proto_msgTypes[7]
+	mi := &file_proofline_v1_event_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2291,7 +2344,7 @@ func (x *Agent) String() string {
 func (*Agent) ProtoMessage() {}
 
 func (x *Agent) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[7]
+	mi := &file_proofline_v1_event_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2304,7 +2357,7 @@ func (x *Agent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Agent.ProtoReflect.Descriptor instead.
 func (*Agent) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{7}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Agent) GetAgentId() string {
@@ -2389,7 +2442,7 @@ type Deployment struct {
 
 func (x *Deployment) Reset() {
 	*x = Deployment{}
-	mi := &file_proofline_v1_event_proto_msgTypes[8]
+	mi := &file_proofline_v1_event_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2454,7 @@ func (x *Deployment) String() string {
 func (*Deployment) ProtoMessage() {}
 
 func (x *Deployment) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[8]
+	mi := &file_proofline_v1_event_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2467,7 @@ func (x *Deployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deployment.ProtoReflect.Descriptor instead.
 func (*Deployment) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{8}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Deployment) GetRepository() string {
@@ -2460,7 +2513,7 @@ type DelegationHop struct {
 
 func (x *DelegationHop) Reset() {
 	*x = DelegationHop{}
-	mi := &file_proofline_v1_event_proto_msgTypes[9]
+	mi := &file_proofline_v1_event_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2472,7 +2525,7 @@ func (x *DelegationHop) String() string {
 func (*DelegationHop) ProtoMessage() {}
 
 func (x *DelegationHop) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[9]
+	mi := &file_proofline_v1_event_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2485,7 +2538,7 @@ func (x *DelegationHop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegationHop.ProtoReflect.Descriptor instead.
 func (*DelegationHop) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{9}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DelegationHop) GetFrom() *Principal {
@@ -2554,7 +2607,7 @@ type Credential struct {
 
 func (x *Credential) Reset() {
 	*x = Credential{}
-	mi := &file_proofline_v1_event_proto_msgTypes[10]
+	mi := &file_proofline_v1_event_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2566,7 +2619,7 @@ func (x *Credential) String() string {
 func (*Credential) ProtoMessage() {}
 
 func (x *Credential) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[10]
+	mi := &file_proofline_v1_event_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2579,7 +2632,7 @@ func (x *Credential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credential.ProtoReflect.Descriptor instead.
 func (*Credential) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{10}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Credential) GetCredentialId() string {
@@ -2662,7 +2715,7 @@ type Correlation struct {
 
 func (x *Correlation) Reset() {
 	*x = Correlation{}
-	mi := &file_proofline_v1_event_proto_msgTypes[11]
+	mi := &file_proofline_v1_event_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2674,7 +2727,7 @@ func (x *Correlation) String() string {
 func (*Correlation) ProtoMessage() {}
 
 func (x *Correlation) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[11]
+	mi := &file_proofline_v1_event_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2687,7 +2740,7 @@ func (x *Correlation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Correlation.ProtoReflect.Descriptor instead.
 func (*Correlation) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{11}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Correlation) GetTraceId() []byte {
@@ -2769,7 +2822,7 @@ type Commitment struct {
 
 func (x *Commitment) Reset() {
 	*x = Commitment{}
-	mi := &file_proofline_v1_event_proto_msgTypes[12]
+	mi := &file_proofline_v1_event_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2781,7 +2834,7 @@ func (x *Commitment) String() string {
 func (*Commitment) ProtoMessage() {}
 
 func (x *Commitment) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[12]
+	mi := &file_proofline_v1_event_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2794,7 +2847,7 @@ func (x *Commitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commitment.ProtoReflect.Descriptor instead.
 func (*Commitment) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{12}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Commitment) GetName() string {
@@ -2856,7 +2909,7 @@ type RunStarted struct {
 
 func (x *RunStarted) Reset() {
 	*x = RunStarted{}
-	mi := &file_proofline_v1_event_proto_msgTypes[13]
+	mi := &file_proofline_v1_event_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2868,7 +2921,7 @@ func (x *RunStarted) String() string {
 func (*RunStarted) ProtoMessage() {}
 
 func (x *RunStarted) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[13]
+	mi := &file_proofline_v1_event_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2881,7 +2934,7 @@ func (x *RunStarted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunStarted.ProtoReflect.Descriptor instead.
 func (*RunStarted) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{13}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RunStarted) GetWorkflow() string {
@@ -2909,7 +2962,7 @@ type RunEnded struct {
 
 func (x *RunEnded) Reset() {
 	*x = RunEnded{}
-	mi := &file_proofline_v1_event_proto_msgTypes[14]
+	mi := &file_proofline_v1_event_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2921,7 +2974,7 @@ func (x *RunEnded) String() string {
 func (*RunEnded) ProtoMessage() {}
 
 func (x *RunEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[14]
+	mi := &file_proofline_v1_event_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2934,7 +2987,7 @@ func (x *RunEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunEnded.ProtoReflect.Descriptor instead.
 func (*RunEnded) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{14}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RunEnded) GetStatus() OutcomeStatus {
@@ -2969,7 +3022,7 @@ type IntentDeclared struct {
 
 func (x *IntentDeclared) Reset() {
 	*x = IntentDeclared{}
-	mi := &file_proofline_v1_event_proto_msgTypes[15]
+	mi := &file_proofline_v1_event_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2981,7 +3034,7 @@ func (x *IntentDeclared) String() string {
 func (*IntentDeclared) ProtoMessage() {}
 
 func (x *IntentDeclared) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[15]
+	mi := &file_proofline_v1_event_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2994,7 +3047,7 @@ func (x *IntentDeclared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IntentDeclared.ProtoReflect.Descriptor instead.
 func (*IntentDeclared) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{15}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *IntentDeclared) GetSummaryRef() string {
@@ -3037,7 +3090,7 @@ type ModelCall struct {
 
 func (x *ModelCall) Reset() {
 	*x = ModelCall{}
-	mi := &file_proofline_v1_event_proto_msgTypes[16]
+	mi := &file_proofline_v1_event_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3049,7 +3102,7 @@ func (x *ModelCall) String() string {
 func (*ModelCall) ProtoMessage() {}
 
 func (x *ModelCall) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[16]
+	mi := &file_proofline_v1_event_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3062,7 +3115,7 @@ func (x *ModelCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelCall.ProtoReflect.Descriptor instead.
 func (*ModelCall) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{16}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ModelCall) GetProvider() string {
@@ -3160,7 +3213,7 @@ type ActionIntent struct {
 
 func (x *ActionIntent) Reset() {
 	*x = ActionIntent{}
-	mi := &file_proofline_v1_event_proto_msgTypes[17]
+	mi := &file_proofline_v1_event_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3172,7 +3225,7 @@ func (x *ActionIntent) String() string {
 func (*ActionIntent) ProtoMessage() {}
 
 func (x *ActionIntent) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[17]
+	mi := &file_proofline_v1_event_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3185,7 +3238,7 @@ func (x *ActionIntent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActionIntent.ProtoReflect.Descriptor instead.
 func (*ActionIntent) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{17}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ActionIntent) GetVerb() ActionVerb {
@@ -3271,7 +3324,7 @@ type Outline struct {
 
 func (x *Outline) Reset() {
 	*x = Outline{}
-	mi := &file_proofline_v1_event_proto_msgTypes[18]
+	mi := &file_proofline_v1_event_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3283,7 +3336,7 @@ func (x *Outline) String() string {
 func (*Outline) ProtoMessage() {}
 
 func (x *Outline) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[18]
+	mi := &file_proofline_v1_event_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3296,7 +3349,7 @@ func (x *Outline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outline.ProtoReflect.Descriptor instead.
 func (*Outline) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{18}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Outline) GetSteps() []*OutlineStep {
@@ -3340,7 +3393,7 @@ type OutlineStep struct {
 
 func (x *OutlineStep) Reset() {
 	*x = OutlineStep{}
-	mi := &file_proofline_v1_event_proto_msgTypes[19]
+	mi := &file_proofline_v1_event_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3352,7 +3405,7 @@ func (x *OutlineStep) String() string {
 func (*OutlineStep) ProtoMessage() {}
 
 func (x *OutlineStep) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[19]
+	mi := &file_proofline_v1_event_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3365,7 +3418,7 @@ func (x *OutlineStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutlineStep.ProtoReflect.Descriptor instead.
 func (*OutlineStep) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{19}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *OutlineStep) GetProgram() string {
@@ -3409,7 +3462,7 @@ type Provenance struct {
 
 func (x *Provenance) Reset() {
 	*x = Provenance{}
-	mi := &file_proofline_v1_event_proto_msgTypes[20]
+	mi := &file_proofline_v1_event_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3421,7 +3474,7 @@ func (x *Provenance) String() string {
 func (*Provenance) ProtoMessage() {}
 
 func (x *Provenance) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[20]
+	mi := &file_proofline_v1_event_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3434,7 +3487,7 @@ func (x *Provenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provenance.ProtoReflect.Descriptor instead.
 func (*Provenance) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{20}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Provenance) GetTargets() []*TargetOrigin {
@@ -3469,7 +3522,7 @@ type TargetOrigin struct {
 
 func (x *TargetOrigin) Reset() {
 	*x = TargetOrigin{}
-	mi := &file_proofline_v1_event_proto_msgTypes[21]
+	mi := &file_proofline_v1_event_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3481,7 +3534,7 @@ func (x *TargetOrigin) String() string {
 func (*TargetOrigin) ProtoMessage() {}
 
 func (x *TargetOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[21]
+	mi := &file_proofline_v1_event_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3494,7 +3547,7 @@ func (x *TargetOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TargetOrigin.ProtoReflect.Descriptor instead.
 func (*TargetOrigin) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{21}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TargetOrigin) GetArgument() string {
@@ -3537,7 +3590,7 @@ type ActionOutcome struct {
 
 func (x *ActionOutcome) Reset() {
 	*x = ActionOutcome{}
-	mi := &file_proofline_v1_event_proto_msgTypes[22]
+	mi := &file_proofline_v1_event_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3549,7 +3602,7 @@ func (x *ActionOutcome) String() string {
 func (*ActionOutcome) ProtoMessage() {}
 
 func (x *ActionOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[22]
+	mi := &file_proofline_v1_event_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3562,7 +3615,7 @@ func (x *ActionOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActionOutcome.ProtoReflect.Descriptor instead.
 func (*ActionOutcome) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{22}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ActionOutcome) GetIntentEventId() []byte {
@@ -3656,7 +3709,7 @@ type DataAccess struct {
 
 func (x *DataAccess) Reset() {
 	*x = DataAccess{}
-	mi := &file_proofline_v1_event_proto_msgTypes[23]
+	mi := &file_proofline_v1_event_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3668,7 +3721,7 @@ func (x *DataAccess) String() string {
 func (*DataAccess) ProtoMessage() {}
 
 func (x *DataAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[23]
+	mi := &file_proofline_v1_event_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3681,7 +3734,7 @@ func (x *DataAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataAccess.ProtoReflect.Descriptor instead.
 func (*DataAccess) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{23}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DataAccess) GetResource() *Resource {
@@ -3741,7 +3794,7 @@ type Tool struct {
 
 func (x *Tool) Reset() {
 	*x = Tool{}
-	mi := &file_proofline_v1_event_proto_msgTypes[24]
+	mi := &file_proofline_v1_event_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3753,7 +3806,7 @@ func (x *Tool) String() string {
 func (*Tool) ProtoMessage() {}
 
 func (x *Tool) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[24]
+	mi := &file_proofline_v1_event_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3766,7 +3819,7 @@ func (x *Tool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tool.ProtoReflect.Descriptor instead.
 func (*Tool) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{24}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Tool) GetServerId() string {
@@ -3831,7 +3884,7 @@ type ToolHints struct {
 
 func (x *ToolHints) Reset() {
 	*x = ToolHints{}
-	mi := &file_proofline_v1_event_proto_msgTypes[25]
+	mi := &file_proofline_v1_event_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3843,7 +3896,7 @@ func (x *ToolHints) String() string {
 func (*ToolHints) ProtoMessage() {}
 
 func (x *ToolHints) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[25]
+	mi := &file_proofline_v1_event_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3856,7 +3909,7 @@ func (x *ToolHints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToolHints.ProtoReflect.Descriptor instead.
 func (*ToolHints) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{25}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ToolHints) GetReadOnly() bool {
@@ -3902,7 +3955,7 @@ type Resource struct {
 
 func (x *Resource) Reset() {
 	*x = Resource{}
-	mi := &file_proofline_v1_event_proto_msgTypes[26]
+	mi := &file_proofline_v1_event_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3914,7 +3967,7 @@ func (x *Resource) String() string {
 func (*Resource) ProtoMessage() {}
 
 func (x *Resource) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[26]
+	mi := &file_proofline_v1_event_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3927,7 +3980,7 @@ func (x *Resource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resource.ProtoReflect.Descriptor instead.
 func (*Resource) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{26}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Resource) GetUri() string {
@@ -3993,7 +4046,7 @@ type McpConnected struct {
 
 func (x *McpConnected) Reset() {
 	*x = McpConnected{}
-	mi := &file_proofline_v1_event_proto_msgTypes[27]
+	mi := &file_proofline_v1_event_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4005,7 +4058,7 @@ func (x *McpConnected) String() string {
 func (*McpConnected) ProtoMessage() {}
 
 func (x *McpConnected) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[27]
+	mi := &file_proofline_v1_event_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4018,7 +4071,7 @@ func (x *McpConnected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use McpConnected.ProtoReflect.Descriptor instead.
 func (*McpConnected) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{27}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *McpConnected) GetServerId() string {
@@ -4075,7 +4128,7 @@ type SubAgentSpawned struct {
 
 func (x *SubAgentSpawned) Reset() {
 	*x = SubAgentSpawned{}
-	mi := &file_proofline_v1_event_proto_msgTypes[28]
+	mi := &file_proofline_v1_event_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4087,7 +4140,7 @@ func (x *SubAgentSpawned) String() string {
 func (*SubAgentSpawned) ProtoMessage() {}
 
 func (x *SubAgentSpawned) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[28]
+	mi := &file_proofline_v1_event_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4100,7 +4153,7 @@ func (x *SubAgentSpawned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubAgentSpawned.ProtoReflect.Descriptor instead.
 func (*SubAgentSpawned) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{28}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SubAgentSpawned) GetChildSessionId() string {
@@ -4144,7 +4197,7 @@ type HandedOff struct {
 
 func (x *HandedOff) Reset() {
 	*x = HandedOff{}
-	mi := &file_proofline_v1_event_proto_msgTypes[29]
+	mi := &file_proofline_v1_event_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4156,7 +4209,7 @@ func (x *HandedOff) String() string {
 func (*HandedOff) ProtoMessage() {}
 
 func (x *HandedOff) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[29]
+	mi := &file_proofline_v1_event_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4169,7 +4222,7 @@ func (x *HandedOff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandedOff.ProtoReflect.Descriptor instead.
 func (*HandedOff) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{29}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HandedOff) GetTo() *Principal {
@@ -4217,7 +4270,7 @@ type CredentialIssued struct {
 
 func (x *CredentialIssued) Reset() {
 	*x = CredentialIssued{}
-	mi := &file_proofline_v1_event_proto_msgTypes[30]
+	mi := &file_proofline_v1_event_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4229,7 +4282,7 @@ func (x *CredentialIssued) String() string {
 func (*CredentialIssued) ProtoMessage() {}
 
 func (x *CredentialIssued) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[30]
+	mi := &file_proofline_v1_event_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4242,7 +4295,7 @@ func (x *CredentialIssued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CredentialIssued.ProtoReflect.Descriptor instead.
 func (*CredentialIssued) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{30}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CredentialIssued) GetCredential() *Credential {
@@ -4269,7 +4322,7 @@ type CredentialUsed struct {
 
 func (x *CredentialUsed) Reset() {
 	*x = CredentialUsed{}
-	mi := &file_proofline_v1_event_proto_msgTypes[31]
+	mi := &file_proofline_v1_event_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4281,7 +4334,7 @@ func (x *CredentialUsed) String() string {
 func (*CredentialUsed) ProtoMessage() {}
 
 func (x *CredentialUsed) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[31]
+	mi := &file_proofline_v1_event_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4294,7 +4347,7 @@ func (x *CredentialUsed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CredentialUsed.ProtoReflect.Descriptor instead.
 func (*CredentialUsed) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{31}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CredentialUsed) GetCredential() *Credential {
@@ -4321,7 +4374,7 @@ type CredentialRevoked struct {
 
 func (x *CredentialRevoked) Reset() {
 	*x = CredentialRevoked{}
-	mi := &file_proofline_v1_event_proto_msgTypes[32]
+	mi := &file_proofline_v1_event_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4333,7 +4386,7 @@ func (x *CredentialRevoked) String() string {
 func (*CredentialRevoked) ProtoMessage() {}
 
 func (x *CredentialRevoked) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[32]
+	mi := &file_proofline_v1_event_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4346,7 +4399,7 @@ func (x *CredentialRevoked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CredentialRevoked.ProtoReflect.Descriptor instead.
 func (*CredentialRevoked) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{32}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CredentialRevoked) GetCredentialId() string {
@@ -4377,7 +4430,7 @@ type PolicyDecision struct {
 
 func (x *PolicyDecision) Reset() {
 	*x = PolicyDecision{}
-	mi := &file_proofline_v1_event_proto_msgTypes[33]
+	mi := &file_proofline_v1_event_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4389,7 +4442,7 @@ func (x *PolicyDecision) String() string {
 func (*PolicyDecision) ProtoMessage() {}
 
 func (x *PolicyDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[33]
+	mi := &file_proofline_v1_event_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4402,7 +4455,7 @@ func (x *PolicyDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyDecision.ProtoReflect.Descriptor instead.
 func (*PolicyDecision) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{33}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PolicyDecision) GetEngine() string {
@@ -4452,7 +4505,7 @@ type ApprovalRequested struct {
 
 func (x *ApprovalRequested) Reset() {
 	*x = ApprovalRequested{}
-	mi := &file_proofline_v1_event_proto_msgTypes[34]
+	mi := &file_proofline_v1_event_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4464,7 +4517,7 @@ func (x *ApprovalRequested) String() string {
 func (*ApprovalRequested) ProtoMessage() {}
 
 func (x *ApprovalRequested) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[34]
+	mi := &file_proofline_v1_event_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4477,7 +4530,7 @@ func (x *ApprovalRequested) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApprovalRequested.ProtoReflect.Descriptor instead.
 func (*ApprovalRequested) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{34}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ApprovalRequested) GetActionDigest() []byte {
@@ -4520,7 +4573,7 @@ type ApprovalResolved struct {
 
 func (x *ApprovalResolved) Reset() {
 	*x = ApprovalResolved{}
-	mi := &file_proofline_v1_event_proto_msgTypes[35]
+	mi := &file_proofline_v1_event_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4532,7 +4585,7 @@ func (x *ApprovalResolved) String() string {
 func (*ApprovalResolved) ProtoMessage() {}
 
 func (x *ApprovalResolved) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[35]
+	mi := &file_proofline_v1_event_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4545,7 +4598,7 @@ func (x *ApprovalResolved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApprovalResolved.ProtoReflect.Descriptor instead.
 func (*ApprovalResolved) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{35}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ApprovalResolved) GetActionDigest() []byte {
@@ -4587,7 +4640,7 @@ type StepUpCleared struct {
 
 func (x *StepUpCleared) Reset() {
 	*x = StepUpCleared{}
-	mi := &file_proofline_v1_event_proto_msgTypes[36]
+	mi := &file_proofline_v1_event_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4599,7 +4652,7 @@ func (x *StepUpCleared) String() string {
 func (*StepUpCleared) ProtoMessage() {}
 
 func (x *StepUpCleared) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[36]
+	mi := &file_proofline_v1_event_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4612,7 +4665,7 @@ func (x *StepUpCleared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepUpCleared.ProtoReflect.Descriptor instead.
 func (*StepUpCleared) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{36}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *StepUpCleared) GetAcr() string {
@@ -4648,7 +4701,7 @@ type MemoryAccess struct {
 
 func (x *MemoryAccess) Reset() {
 	*x = MemoryAccess{}
-	mi := &file_proofline_v1_event_proto_msgTypes[37]
+	mi := &file_proofline_v1_event_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4660,7 +4713,7 @@ func (x *MemoryAccess) String() string {
 func (*MemoryAccess) ProtoMessage() {}
 
 func (x *MemoryAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[37]
+	mi := &file_proofline_v1_event_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4673,7 +4726,7 @@ func (x *MemoryAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryAccess.ProtoReflect.Descriptor instead.
 func (*MemoryAccess) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{37}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *MemoryAccess) GetStoreId() string {
@@ -4716,7 +4769,7 @@ type ToolDefined struct {
 
 func (x *ToolDefined) Reset() {
 	*x = ToolDefined{}
-	mi := &file_proofline_v1_event_proto_msgTypes[38]
+	mi := &file_proofline_v1_event_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4728,7 +4781,7 @@ func (x *ToolDefined) String() string {
 func (*ToolDefined) ProtoMessage() {}
 
 func (x *ToolDefined) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[38]
+	mi := &file_proofline_v1_event_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4741,7 +4794,7 @@ func (x *ToolDefined) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToolDefined.ProtoReflect.Descriptor instead.
 func (*ToolDefined) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{38}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ToolDefined) GetServerId() string {
@@ -4781,7 +4834,7 @@ type AgentSeen struct {
 
 func (x *AgentSeen) Reset() {
 	*x = AgentSeen{}
-	mi := &file_proofline_v1_event_proto_msgTypes[39]
+	mi := &file_proofline_v1_event_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4793,7 +4846,7 @@ func (x *AgentSeen) String() string {
 func (*AgentSeen) ProtoMessage() {}
 
 func (x *AgentSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[39]
+	mi := &file_proofline_v1_event_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4806,7 +4859,7 @@ func (x *AgentSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentSeen.ProtoReflect.Descriptor instead.
 func (*AgentSeen) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{39}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AgentSeen) GetDescription() string {
@@ -4828,7 +4881,7 @@ type IdentityLinked struct {
 
 func (x *IdentityLinked) Reset() {
 	*x = IdentityLinked{}
-	mi := &file_proofline_v1_event_proto_msgTypes[40]
+	mi := &file_proofline_v1_event_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4840,7 +4893,7 @@ func (x *IdentityLinked) String() string {
 func (*IdentityLinked) ProtoMessage() {}
 
 func (x *IdentityLinked) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[40]
+	mi := &file_proofline_v1_event_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4853,7 +4906,7 @@ func (x *IdentityLinked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdentityLinked.ProtoReflect.Descriptor instead.
 func (*IdentityLinked) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{40}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *IdentityLinked) GetPrincipal() *Principal {
@@ -4894,7 +4947,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_proofline_v1_event_proto_msgTypes[41]
+	mi := &file_proofline_v1_event_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4906,7 +4959,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[41]
+	mi := &file_proofline_v1_event_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4919,7 +4972,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{41}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Heartbeat) GetEventsSinceLast() uint64 {
@@ -4946,7 +4999,7 @@ type Annotation struct {
 
 func (x *Annotation) Reset() {
 	*x = Annotation{}
-	mi := &file_proofline_v1_event_proto_msgTypes[42]
+	mi := &file_proofline_v1_event_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4958,7 +5011,7 @@ func (x *Annotation) String() string {
 func (*Annotation) ProtoMessage() {}
 
 func (x *Annotation) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[42]
+	mi := &file_proofline_v1_event_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4971,7 +5024,7 @@ func (x *Annotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotation.ProtoReflect.Descriptor instead.
 func (*Annotation) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{42}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Annotation) GetKey() string {
@@ -5003,7 +5056,7 @@ type LossReport struct {
 
 func (x *LossReport) Reset() {
 	*x = LossReport{}
-	mi := &file_proofline_v1_event_proto_msgTypes[43]
+	mi := &file_proofline_v1_event_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5015,7 +5068,7 @@ func (x *LossReport) String() string {
 func (*LossReport) ProtoMessage() {}
 
 func (x *LossReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[43]
+	mi := &file_proofline_v1_event_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5028,7 +5081,7 @@ func (x *LossReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossReport.ProtoReflect.Descriptor instead.
 func (*LossReport) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{43}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LossReport) GetLog() uint32 {
@@ -5081,7 +5134,7 @@ type CallerRequest struct {
 
 func (x *CallerRequest) Reset() {
 	*x = CallerRequest{}
-	mi := &file_proofline_v1_event_proto_msgTypes[44]
+	mi := &file_proofline_v1_event_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5093,7 +5146,7 @@ func (x *CallerRequest) String() string {
 func (*CallerRequest) ProtoMessage() {}
 
 func (x *CallerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_event_proto_msgTypes[44]
+	mi := &file_proofline_v1_event_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5106,7 +5159,7 @@ func (x *CallerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallerRequest.ProtoReflect.Descriptor instead.
 func (*CallerRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_event_proto_rawDescGZIP(), []int{44}
+	return file_proofline_v1_event_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CallerRequest) GetKind() RequestKind {
@@ -5148,7 +5201,7 @@ var File_proofline_v1_event_proto protoreflect.FileDescriptor
 
 const file_proofline_v1_event_proto_rawDesc = "" +
 	"\n" +
-	"\x18proofline/v1/event.proto\x12\fproofline.v1\"\xf0\x12\n" +
+	"\x18proofline/v1/event.proto\x12\fproofline.v1\"\xa6\x13\n" +
 	"\x05Event\x12\x19\n" +
 	"\bevent_id\x18\x01 \x01(\fR\aeventId\x12\x1b\n" +
 	"\ttenant_id\x18\x02 \x01(\tR\btenantId\x12(\n" +
@@ -5170,7 +5223,8 @@ const file_proofline_v1_event_proto_rawDesc = "" +
 	"\x10collector_memory\x18\x0e \x01(\v2\x1d.proofline.v1.CollectorMemoryR\x0fcollectorMemory\x12?\n" +
 	"\rtoken_request\x18\x0f \x01(\v2\x1a.proofline.v1.TokenRequestR\ftokenRequest\x125\n" +
 	"\arequest\x18\x10 \x01(\v2\x1b.proofline.v1.CallerRequestR\arequest\x12\x18\n" +
-	"\aunasked\x18\x11 \x01(\bR\aunasked\x12;\n" +
+	"\aunasked\x18\x11 \x01(\bR\aunasked\x124\n" +
+	"\bfiltered\x18\x12 \x01(\v2\x18.proofline.v1.FilterMarkR\bfiltered\x12;\n" +
 	"\vrun_started\x18\x14 \x01(\v2\x18.proofline.v1.RunStartedH\x00R\n" +
 	"runStarted\x125\n" +
 	"\trun_ended\x18\x15 \x01(\v2\x16.proofline.v1.RunEndedH\x00R\brunEnded\x12G\n" +
@@ -5203,7 +5257,10 @@ const file_proofline_v1_event_proto_rawDesc = "" +
 	"annotation\x12;\n" +
 	"\vloss_report\x18, \x01(\v2\x18.proofline.v1.LossReportH\x00R\n" +
 	"lossReportB\x06\n" +
-	"\x04body\"\x81\x02\n" +
+	"\x04body\"1\n" +
+	"\n" +
+	"FilterMark\x12#\n" +
+	"\rpseudonym_key\x18\x01 \x01(\fR\fpseudonymKey\"\x81\x02\n" +
 	"\x0fCollectorMemory\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12!\n" +
 	"\fclaims_whole\x18\x02 \x01(\bR\vclaimsWhole\x12\x1f\n" +
@@ -5690,7 +5747,7 @@ func file_proofline_v1_event_proto_rawDescGZIP() []byte {
 }
 
 var file_proofline_v1_event_proto_enumTypes = make([]protoimpl.EnumInfo, 20)
-var file_proofline_v1_event_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_proofline_v1_event_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_proofline_v1_event_proto_goTypes = []any{
 	(Vantage)(0),              // 0: proofline.v1.Vantage
 	(AliasKind)(0),            // 1: proofline.v1.AliasKind
@@ -5713,141 +5770,143 @@ var file_proofline_v1_event_proto_goTypes = []any{
 	(MemoryVerb)(0),           // 18: proofline.v1.MemoryVerb
 	(RequestKind)(0),          // 19: proofline.v1.RequestKind
 	(*Event)(nil),             // 20: proofline.v1.Event
-	(*CollectorMemory)(nil),   // 21: proofline.v1.CollectorMemory
-	(*TokenRequest)(nil),      // 22: proofline.v1.TokenRequest
-	(*SessionRef)(nil),        // 23: proofline.v1.SessionRef
-	(*Alias)(nil),             // 24: proofline.v1.Alias
-	(*Attribution)(nil),       // 25: proofline.v1.Attribution
-	(*Principal)(nil),         // 26: proofline.v1.Principal
-	(*Agent)(nil),             // 27: proofline.v1.Agent
-	(*Deployment)(nil),        // 28: proofline.v1.Deployment
-	(*DelegationHop)(nil),     // 29: proofline.v1.DelegationHop
-	(*Credential)(nil),        // 30: proofline.v1.Credential
-	(*Correlation)(nil),       // 31: proofline.v1.Correlation
-	(*Commitment)(nil),        // 32: proofline.v1.Commitment
-	(*RunStarted)(nil),        // 33: proofline.v1.RunStarted
-	(*RunEnded)(nil),          // 34: proofline.v1.RunEnded
-	(*IntentDeclared)(nil),    // 35: proofline.v1.IntentDeclared
-	(*ModelCall)(nil),         // 36: proofline.v1.ModelCall
-	(*ActionIntent)(nil),      // 37: proofline.v1.ActionIntent
-	(*Outline)(nil),           // 38: proofline.v1.Outline
-	(*OutlineStep)(nil),       // 39: proofline.v1.OutlineStep
-	(*Provenance)(nil),        // 40: proofline.v1.Provenance
-	(*TargetOrigin)(nil),      // 41: proofline.v1.TargetOrigin
-	(*ActionOutcome)(nil),     // 42: proofline.v1.ActionOutcome
-	(*DataAccess)(nil),        // 43: proofline.v1.DataAccess
-	(*Tool)(nil),              // 44: proofline.v1.Tool
-	(*ToolHints)(nil),         // 45: proofline.v1.ToolHints
-	(*Resource)(nil),          // 46: proofline.v1.Resource
-	(*McpConnected)(nil),      // 47: proofline.v1.McpConnected
-	(*SubAgentSpawned)(nil),   // 48: proofline.v1.SubAgentSpawned
-	(*HandedOff)(nil),         // 49: proofline.v1.HandedOff
-	(*CredentialIssued)(nil),  // 50: proofline.v1.CredentialIssued
-	(*CredentialUsed)(nil),    // 51: proofline.v1.CredentialUsed
-	(*CredentialRevoked)(nil), // 52: proofline.v1.CredentialRevoked
-	(*PolicyDecision)(nil),    // 53: proofline.v1.PolicyDecision
-	(*ApprovalRequested)(nil), // 54: proofline.v1.ApprovalRequested
-	(*ApprovalResolved)(nil),  // 55: proofline.v1.ApprovalResolved
-	(*StepUpCleared)(nil),     // 56: proofline.v1.StepUpCleared
-	(*MemoryAccess)(nil),      // 57: proofline.v1.MemoryAccess
-	(*ToolDefined)(nil),       // 58: proofline.v1.ToolDefined
-	(*AgentSeen)(nil),         // 59: proofline.v1.AgentSeen
-	(*IdentityLinked)(nil),    // 60: proofline.v1.IdentityLinked
-	(*Heartbeat)(nil),         // 61: proofline.v1.Heartbeat
-	(*Annotation)(nil),        // 62: proofline.v1.Annotation
-	(*LossReport)(nil),        // 63: proofline.v1.LossReport
-	(*CallerRequest)(nil),     // 64: proofline.v1.CallerRequest
+	(*FilterMark)(nil),        // 21: proofline.v1.FilterMark
+	(*CollectorMemory)(nil),   // 22: proofline.v1.CollectorMemory
+	(*TokenRequest)(nil),      // 23: proofline.v1.TokenRequest
+	(*SessionRef)(nil),        // 24: proofline.v1.SessionRef
+	(*Alias)(nil),             // 25: proofline.v1.Alias
+	(*Attribution)(nil),       // 26: proofline.v1.Attribution
+	(*Principal)(nil),         // 27: proofline.v1.Principal
+	(*Agent)(nil),             // 28: proofline.v1.Agent
+	(*Deployment)(nil),        // 29: proofline.v1.Deployment
+	(*DelegationHop)(nil),     // 30: proofline.v1.DelegationHop
+	(*Credential)(nil),        // 31: proofline.v1.Credential
+	(*Correlation)(nil),       // 32: proofline.v1.Correlation
+	(*Commitment)(nil),        // 33: proofline.v1.Commitment
+	(*RunStarted)(nil),        // 34: proofline.v1.RunStarted
+	(*RunEnded)(nil),          // 35: proofline.v1.RunEnded
+	(*IntentDeclared)(nil),    // 36: proofline.v1.IntentDeclared
+	(*ModelCall)(nil),         // 37: proofline.v1.ModelCall
+	(*ActionIntent)(nil),      // 38: proofline.v1.ActionIntent
+	(*Outline)(nil),           // 39: proofline.v1.Outline
+	(*OutlineStep)(nil),       // 40: proofline.v1.OutlineStep
+	(*Provenance)(nil),        // 41: proofline.v1.Provenance
+	(*TargetOrigin)(nil),      // 42: proofline.v1.TargetOrigin
+	(*ActionOutcome)(nil),     // 43: proofline.v1.ActionOutcome
+	(*DataAccess)(nil),        // 44: proofline.v1.DataAccess
+	(*Tool)(nil),              // 45: proofline.v1.Tool
+	(*ToolHints)(nil),         // 46: proofline.v1.ToolHints
+	(*Resource)(nil),          // 47: proofline.v1.Resource
+	(*McpConnected)(nil),      // 48: proofline.v1.McpConnected
+	(*SubAgentSpawned)(nil),   // 49: proofline.v1.SubAgentSpawned
+	(*HandedOff)(nil),         // 50: proofline.v1.HandedOff
+	(*CredentialIssued)(nil),  // 51: proofline.v1.CredentialIssued
+	(*CredentialUsed)(nil),    // 52: proofline.v1.CredentialUsed
+	(*CredentialRevoked)(nil), // 53: proofline.v1.CredentialRevoked
+	(*PolicyDecision)(nil),    // 54: proofline.v1.PolicyDecision
+	(*ApprovalRequested)(nil), // 55: proofline.v1.ApprovalRequested
+	(*ApprovalResolved)(nil),  // 56: proofline.v1.ApprovalResolved
+	(*StepUpCleared)(nil),     // 57: proofline.v1.StepUpCleared
+	(*MemoryAccess)(nil),      // 58: proofline.v1.MemoryAccess
+	(*ToolDefined)(nil),       // 59: proofline.v1.ToolDefined
+	(*AgentSeen)(nil),         // 60: proofline.v1.AgentSeen
+	(*IdentityLinked)(nil),    // 61: proofline.v1.IdentityLinked
+	(*Heartbeat)(nil),         // 62: proofline.v1.Heartbeat
+	(*Annotation)(nil),        // 63: proofline.v1.Annotation
+	(*LossReport)(nil),        // 64: proofline.v1.LossReport
+	(*CallerRequest)(nil),     // 65: proofline.v1.CallerRequest
 }
 var file_proofline_v1_event_proto_depIdxs = []int32{
 	0,  // 0: proofline.v1.Event.vantage:type_name -> proofline.v1.Vantage
-	23, // 1: proofline.v1.Event.session:type_name -> proofline.v1.SessionRef
-	25, // 2: proofline.v1.Event.attribution:type_name -> proofline.v1.Attribution
-	31, // 3: proofline.v1.Event.correlation:type_name -> proofline.v1.Correlation
-	32, // 4: proofline.v1.Event.payloads:type_name -> proofline.v1.Commitment
-	40, // 5: proofline.v1.Event.provenance:type_name -> proofline.v1.Provenance
-	21, // 6: proofline.v1.Event.collector_memory:type_name -> proofline.v1.CollectorMemory
-	22, // 7: proofline.v1.Event.token_request:type_name -> proofline.v1.TokenRequest
-	64, // 8: proofline.v1.Event.request:type_name -> proofline.v1.CallerRequest
-	33, // 9: proofline.v1.Event.run_started:type_name -> proofline.v1.RunStarted
-	34, // 10: proofline.v1.Event.run_ended:type_name -> proofline.v1.RunEnded
-	35, // 11: proofline.v1.Event.intent_declared:type_name -> proofline.v1.IntentDeclared
-	36, // 12: proofline.v1.Event.model_call:type_name -> proofline.v1.ModelCall
-	37, // 13: proofline.v1.Event.action_intent:type_name -> proofline.v1.ActionIntent
-	42, // 14: proofline.v1.Event.action_outcome:type_name -> proofline.v1.ActionOutcome
-	43, // 15: proofline.v1.Event.data_access:type_name -> proofline.v1.DataAccess
-	47, // 16: proofline.v1.Event.mcp_connected:type_name -> proofline.v1.McpConnected
-	48, // 17: proofline.v1.Event.sub_agent_spawned:type_name -> proofline.v1.SubAgentSpawned
-	49, // 18: proofline.v1.Event.handed_off:type_name -> proofline.v1.HandedOff
-	50, // 19: proofline.v1.Event.credential_issued:type_name -> proofline.v1.CredentialIssued
-	51, // 20: proofline.v1.Event.credential_used:type_name -> proofline.v1.CredentialUsed
-	52, // 21: proofline.v1.Event.credential_revoked:type_name -> proofline.v1.CredentialRevoked
-	53, // 22: proofline.v1.Event.policy_decision:type_name -> proofline.v1.PolicyDecision
-	54, // 23: proofline.v1.Event.approval_requested:type_name -> proofline.v1.ApprovalRequested
-	55, // 24: proofline.v1.Event.approval_resolved:type_name -> proofline.v1.ApprovalResolved
-	56, // 25: proofline.v1.Event.step_up_cleared:type_name -> proofline.v1.StepUpCleared
-	57, // 26: proofline.v1.Event.memory_access:type_name -> proofline.v1.MemoryAccess
-	58, // 27: proofline.v1.Event.tool_defined:type_name -> proofline.v1.ToolDefined
-	59, // 28: proofline.v1.Event.agent_seen:type_name -> proofline.v1.AgentSeen
-	60, // 29: proofline.v1.Event.identity_linked:type_name -> proofline.v1.IdentityLinked
-	61, // 30: proofline.v1.Event.heartbeat:type_name -> proofline.v1.Heartbeat
-	62, // 31: proofline.v1.Event.annotation:type_name -> proofline.v1.Annotation
-	63, // 32: proofline.v1.Event.loss_report:type_name -> proofline.v1.LossReport
-	24, // 33: proofline.v1.SessionRef.aliases:type_name -> proofline.v1.Alias
-	1,  // 34: proofline.v1.Alias.kind:type_name -> proofline.v1.AliasKind
-	26, // 35: proofline.v1.Attribution.initiator:type_name -> proofline.v1.Principal
-	27, // 36: proofline.v1.Attribution.agent:type_name -> proofline.v1.Agent
-	29, // 37: proofline.v1.Attribution.delegation:type_name -> proofline.v1.DelegationHop
-	30, // 38: proofline.v1.Attribution.credential:type_name -> proofline.v1.Credential
-	2,  // 39: proofline.v1.Attribution.unattributed:type_name -> proofline.v1.UnattributedReason
-	3,  // 40: proofline.v1.Principal.kind:type_name -> proofline.v1.PrincipalKind
-	28, // 41: proofline.v1.Agent.deployment:type_name -> proofline.v1.Deployment
-	26, // 42: proofline.v1.DelegationHop.from:type_name -> proofline.v1.Principal
-	26, // 43: proofline.v1.DelegationHop.to:type_name -> proofline.v1.Principal
-	4,  // 44: proofline.v1.DelegationHop.kind:type_name -> proofline.v1.HopKind
-	5,  // 45: proofline.v1.DelegationHop.proof:type_name -> proofline.v1.HopProof
-	6,  // 46: proofline.v1.Credential.kind:type_name -> proofline.v1.CredentialKind
-	7,  // 47: proofline.v1.Commitment.algorithm:type_name -> proofline.v1.CommitmentAlgorithm
-	12, // 48: proofline.v1.RunEnded.status:type_name -> proofline.v1.OutcomeStatus
-	12, // 49: proofline.v1.ModelCall.status:type_name -> proofline.v1.OutcomeStatus
-	11, // 50: proofline.v1.ActionIntent.verb:type_name -> proofline.v1.ActionVerb
-	44, // 51: proofline.v1.ActionIntent.tool:type_name -> proofline.v1.Tool
-	46, // 52: proofline.v1.ActionIntent.resources:type_name -> proofline.v1.Resource
-	10, // 53: proofline.v1.ActionIntent.egress:type_name -> proofline.v1.Egress
-	38, // 54: proofline.v1.ActionIntent.outline:type_name -> proofline.v1.Outline
-	39, // 55: proofline.v1.Outline.steps:type_name -> proofline.v1.OutlineStep
-	8,  // 56: proofline.v1.Outline.effect:type_name -> proofline.v1.CallEffect
-	8,  // 57: proofline.v1.OutlineStep.effect:type_name -> proofline.v1.CallEffect
-	41, // 58: proofline.v1.Provenance.targets:type_name -> proofline.v1.TargetOrigin
-	9,  // 59: proofline.v1.TargetOrigin.origin:type_name -> proofline.v1.ValueOrigin
-	12, // 60: proofline.v1.ActionOutcome.status:type_name -> proofline.v1.OutcomeStatus
-	43, // 61: proofline.v1.ActionOutcome.accesses:type_name -> proofline.v1.DataAccess
-	46, // 62: proofline.v1.DataAccess.resource:type_name -> proofline.v1.Resource
-	11, // 63: proofline.v1.DataAccess.verb:type_name -> proofline.v1.ActionVerb
-	12, // 64: proofline.v1.DataAccess.status:type_name -> proofline.v1.OutcomeStatus
-	45, // 65: proofline.v1.Tool.declared_hints:type_name -> proofline.v1.ToolHints
-	13, // 66: proofline.v1.Tool.tier:type_name -> proofline.v1.RiskTier
-	14, // 67: proofline.v1.Resource.kind:type_name -> proofline.v1.ResourceKind
-	15, // 68: proofline.v1.Resource.environment:type_name -> proofline.v1.Environment
-	16, // 69: proofline.v1.Resource.classification:type_name -> proofline.v1.Classification
-	30, // 70: proofline.v1.SubAgentSpawned.child_credential:type_name -> proofline.v1.Credential
-	26, // 71: proofline.v1.HandedOff.to:type_name -> proofline.v1.Principal
-	30, // 72: proofline.v1.CredentialIssued.credential:type_name -> proofline.v1.Credential
-	30, // 73: proofline.v1.CredentialUsed.credential:type_name -> proofline.v1.Credential
-	46, // 74: proofline.v1.CredentialUsed.target:type_name -> proofline.v1.Resource
-	17, // 75: proofline.v1.PolicyDecision.verdict:type_name -> proofline.v1.Verdict
-	26, // 76: proofline.v1.ApprovalRequested.requester:type_name -> proofline.v1.Principal
-	26, // 77: proofline.v1.ApprovalResolved.approver:type_name -> proofline.v1.Principal
-	17, // 78: proofline.v1.ApprovalResolved.verdict:type_name -> proofline.v1.Verdict
-	18, // 79: proofline.v1.MemoryAccess.verb:type_name -> proofline.v1.MemoryVerb
-	45, // 80: proofline.v1.ToolDefined.declared_hints:type_name -> proofline.v1.ToolHints
-	26, // 81: proofline.v1.IdentityLinked.principal:type_name -> proofline.v1.Principal
-	26, // 82: proofline.v1.IdentityLinked.linked:type_name -> proofline.v1.Principal
-	19, // 83: proofline.v1.CallerRequest.kind:type_name -> proofline.v1.RequestKind
-	84, // [84:84] is the sub-list for method output_type
-	84, // [84:84] is the sub-list for method input_type
-	84, // [84:84] is the sub-list for extension type_name
-	84, // [84:84] is the sub-list for extension extendee
-	0,  // [0:84] is the sub-list for field type_name
+	24, // 1: proofline.v1.Event.session:type_name -> proofline.v1.SessionRef
+	26, // 2: proofline.v1.Event.attribution:type_name -> proofline.v1.Attribution
+	32, // 3: proofline.v1.Event.correlation:type_name -> proofline.v1.Correlation
+	33, // 4: proofline.v1.Event.payloads:type_name -> proofline.v1.Commitment
+	41, // 5: proofline.v1.Event.provenance:type_name -> proofline.v1.Provenance
+	22, // 6: proofline.v1.Event.collector_memory:type_name -> proofline.v1.CollectorMemory
+	23, // 7: proofline.v1.Event.token_request:type_name -> proofline.v1.TokenRequest
+	65, // 8: proofline.v1.Event.request:type_name -> proofline.v1.CallerRequest
+	21, // 9: proofline.v1.Event.filtered:type_name -> proofline.v1.FilterMark
+	34, // 10: proofline.v1.Event.run_started:type_name -> proofline.v1.RunStarted
+	35, // 11: proofline.v1.Event.run_ended:type_name -> proofline.v1.RunEnded
+	36, // 12: proofline.v1.Event.intent_declared:type_name -> proofline.v1.IntentDeclared
+	37, // 13: proofline.v1.Event.model_call:type_name -> proofline.v1.ModelCall
+	38, // 14: proofline.v1.Event.action_intent:type_name -> proofline.v1.ActionIntent
+	43, // 15: proofline.v1.Event.action_outcome:type_name -> proofline.v1.ActionOutcome
+	44, // 16: proofline.v1.Event.data_access:type_name -> proofline.v1.DataAccess
+	48, // 17: proofline.v1.Event.mcp_connected:type_name -> proofline.v1.McpConnected
+	49, // 18: proofline.v1.Event.sub_agent_spawned:type_name -> proofline.v1.SubAgentSpawned
+	50, // 19: proofline.v1.Event.handed_off:type_name -> proofline.v1.HandedOff
+	51, // 20: proofline.v1.Event.credential_issued:type_name -> proofline.v1.CredentialIssued
+	52, // 21: proofline.v1.Event.credential_used:type_name -> proofline.v1.CredentialUsed
+	53, // 22: proofline.v1.Event.credential_revoked:type_name -> proofline.v1.CredentialRevoked
+	54, // 23: proofline.v1.Event.policy_decision:type_name -> proofline.v1.PolicyDecision
+	55, // 24: proofline.v1.Event.approval_requested:type_name -> proofline.v1.ApprovalRequested
+	56, // 25: proofline.v1.Event.approval_resolved:type_name -> proofline.v1.ApprovalResolved
+	57, // 26: proofline.v1.Event.step_up_cleared:type_name -> proofline.v1.StepUpCleared
+	58, // 27: proofline.v1.Event.memory_access:type_name -> proofline.v1.MemoryAccess
+	59, // 28: proofline.v1.Event.tool_defined:type_name -> proofline.v1.ToolDefined
+	60, // 29: proofline.v1.Event.agent_seen:type_name -> proofline.v1.AgentSeen
+	61, // 30: proofline.v1.Event.identity_linked:type_name -> proofline.v1.IdentityLinked
+	62, // 31: proofline.v1.Event.heartbeat:type_name -> proofline.v1.Heartbeat
+	63, // 32: proofline.v1.Event.annotation:type_name -> proofline.v1.Annotation
+	64, // 33: proofline.v1.Event.loss_report:type_name -> proofline.v1.LossReport
+	25, // 34: proofline.v1.SessionRef.aliases:type_name -> proofline.v1.Alias
+	1,  // 35: proofline.v1.Alias.kind:type_name -> proofline.v1.AliasKind
+	27, // 36: proofline.v1.Attribution.initiator:type_name -> proofline.v1.Principal
+	28, // 37: proofline.v1.Attribution.agent:type_name -> proofline.v1.Agent
+	30, // 38: proofline.v1.Attribution.delegation:type_name -> proofline.v1.DelegationHop
+	31, // 39: proofline.v1.Attribution.credential:type_name -> proofline.v1.Credential
+	2,  // 40: proofline.v1.Attribution.unattributed:type_name -> proofline.v1.UnattributedReason
+	3,  // 41: proofline.v1.Principal.kind:type_name -> proofline.v1.PrincipalKind
+	29, // 42: proofline.v1.Agent.deployment:type_name -> proofline.v1.Deployment
+	27, // 43: proofline.v1.DelegationHop.from:type_name -> proofline.v1.Principal
+	27, // 44: proofline.v1.DelegationHop.to:type_name -> proofline.v1.Principal
+	4,  // 45: proofline.v1.DelegationHop.kind:type_name -> proofline.v1.HopKind
+	5,  // 46: proofline.v1.DelegationHop.proof:type_name -> proofline.v1.HopProof
+	6,  // 47: proofline.v1.Credential.kind:type_name -> proofline.v1.CredentialKind
+	7,  // 48: proofline.v1.Commitment.algorithm:type_name -> proofline.v1.CommitmentAlgorithm
+	12, // 49: proofline.v1.RunEnded.status:type_name -> proofline.v1.OutcomeStatus
+	12, // 50: proofline.v1.ModelCall.status:type_name -> proofline.v1.OutcomeStatus
+	11, // 51: proofline.v1.ActionIntent.verb:type_name -> proofline.v1.ActionVerb
+	45, // 52: proofline.v1.ActionIntent.tool:type_name -> proofline.v1.Tool
+	47, // 53: proofline.v1.ActionIntent.resources:type_name -> proofline.v1.Resource
+	10, // 54: proofline.v1.ActionIntent.egress:type_name -> proofline.v1.Egress
+	39, // 55: proofline.v1.ActionIntent.outline:type_name -> proofline.v1.Outline
+	40, // 56: proofline.v1.Outline.steps:type_name -> proofline.v1.OutlineStep
+	8,  // 57: proofline.v1.Outline.effect:type_name -> proofline.v1.CallEffect
+	8,  // 58: proofline.v1.OutlineStep.effect:type_name -> proofline.v1.CallEffect
+	42, // 59: proofline.v1.Provenance.targets:type_name -> proofline.v1.TargetOrigin
+	9,  // 60: proofline.v1.TargetOrigin.origin:type_name -> proofline.v1.ValueOrigin
+	12, // 61: proofline.v1.ActionOutcome.status:type_name -> proofline.v1.OutcomeStatus
+	44, // 62: proofline.v1.ActionOutcome.accesses:type_name -> proofline.v1.DataAccess
+	47, // 63: proofline.v1.DataAccess.resource:type_name -> proofline.v1.Resource
+	11, // 64: proofline.v1.DataAccess.verb:type_name -> proofline.v1.ActionVerb
+	12, // 65: proofline.v1.DataAccess.status:type_name -> proofline.v1.OutcomeStatus
+	46, // 66: proofline.v1.Tool.declared_hints:type_name -> proofline.v1.ToolHints
+	13, // 67: proofline.v1.Tool.tier:type_name -> proofline.v1.RiskTier
+	14, // 68: proofline.v1.Resource.kind:type_name -> proofline.v1.ResourceKind
+	15, // 69: proofline.v1.Resource.environment:type_name -> proofline.v1.Environment
+	16, // 70: proofline.v1.Resource.classification:type_name -> proofline.v1.Classification
+	31, // 71: proofline.v1.SubAgentSpawned.child_credential:type_name -> proofline.v1.Credential
+	27, // 72: proofline.v1.HandedOff.to:type_name -> proofline.v1.Principal
+	31, // 73: proofline.v1.CredentialIssued.credential:type_name -> proofline.v1.Credential
+	31, // 74: proofline.v1.CredentialUsed.credential:type_name -> proofline.v1.Credential
+	47, // 75: proofline.v1.CredentialUsed.target:type_name -> proofline.v1.Resource
+	17, // 76: proofline.v1.PolicyDecision.verdict:type_name -> proofline.v1.Verdict
+	27, // 77: proofline.v1.ApprovalRequested.requester:type_name -> proofline.v1.Principal
+	27, // 78: proofline.v1.ApprovalResolved.approver:type_name -> proofline.v1.Principal
+	17, // 79: proofline.v1.ApprovalResolved.verdict:type_name -> proofline.v1.Verdict
+	18, // 80: proofline.v1.MemoryAccess.verb:type_name -> proofline.v1.MemoryVerb
+	46, // 81: proofline.v1.ToolDefined.declared_hints:type_name -> proofline.v1.ToolHints
+	27, // 82: proofline.v1.IdentityLinked.principal:type_name -> proofline.v1.Principal
+	27, // 83: proofline.v1.IdentityLinked.linked:type_name -> proofline.v1.Principal
+	19, // 84: proofline.v1.CallerRequest.kind:type_name -> proofline.v1.RequestKind
+	85, // [85:85] is the sub-list for method output_type
+	85, // [85:85] is the sub-list for method input_type
+	85, // [85:85] is the sub-list for extension type_name
+	85, // [85:85] is the sub-list for extension extendee
+	0,  // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_proofline_v1_event_proto_init() }
@@ -5887,7 +5946,7 @@ func file_proofline_v1_event_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proofline_v1_event_proto_rawDesc), len(file_proofline_v1_event_proto_rawDesc)),
 			NumEnums:      20,
-			NumMessages:   45,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

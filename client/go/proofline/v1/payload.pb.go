@@ -31,7 +31,8 @@ type EraseSubject struct {
 	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
 	Issuer        string                 `protobuf:"bytes,2,opt,name=issuer,proto3" json:"issuer,omitempty"` // may be empty, as in events
 	Subject       string                 `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
-	Ground        string                 `protobuf:"bytes,4,opt,name=ground,proto3" json:"ground,omitempty"` // the grounds, such as a request or a ruling
+	Ground        string                 `protobuf:"bytes,4,opt,name=ground,proto3" json:"ground,omitempty"`      // the grounds, such as a request or a ruling
+	Standing      bool                   `protobuf:"varint,5,opt,name=standing,proto3" json:"standing,omitempty"` // if a hold defers it, the ledger carries it out when its last hold ends. From apply version 7
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -94,6 +95,13 @@ func (x *EraseSubject) GetGround() string {
 	return ""
 }
 
+func (x *EraseSubject) GetStanding() bool {
+	if x != nil {
+		return x.Standing
+	}
+	return false
+}
+
 // Permanently destroys, on every node, the payloads of whole sessions or of one entry. Requires two signers. If a hold applies, the command
 // is refused and the request is recorded.
 type ErasePayloads struct {
@@ -103,6 +111,8 @@ type ErasePayloads struct {
 	EntryIndex    uint64                 `protobuf:"varint,3,opt,name=entry_index,json=entryIndex,proto3" json:"entry_index,omitempty"` // 0: whole sessions
 	Digests       [][]byte               `protobuf:"bytes,4,rep,name=digests,proto3" json:"digests,omitempty"`                          // with `entry_index`: of all its commitments, ascending. Every entry of the session loses these payloads, later ones too
 	Ground        string                 `protobuf:"bytes,5,opt,name=ground,proto3" json:"ground,omitempty"`
+	Standing      bool                   `protobuf:"varint,6,opt,name=standing,proto3" json:"standing,omitempty"` // as in EraseSubject. From apply version 7
+	Quotes        []*QuotingPayload      `protobuf:"bytes,7,rep,name=quotes,proto3" json:"quotes,omitempty"`      // with `entry_index`: at most 128, ascending. Every entry of their sessions loses them too. From apply version 7
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -172,6 +182,134 @@ func (x *ErasePayloads) GetGround() string {
 	return ""
 }
 
+func (x *ErasePayloads) GetStanding() bool {
+	if x != nil {
+		return x.Standing
+	}
+	return false
+}
+
+func (x *ErasePayloads) GetQuotes() []*QuotingPayload {
+	if x != nil {
+		return x.Quotes
+	}
+	return nil
+}
+
+// A payload that repeats a part of an erased one.
+type QuotingPayload struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	Digest        []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotingPayload) Reset() {
+	*x = QuotingPayload{}
+	mi := &file_proofline_v1_payload_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotingPayload) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotingPayload) ProtoMessage() {}
+
+func (x *QuotingPayload) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_payload_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotingPayload.ProtoReflect.Descriptor instead.
+func (*QuotingPayload) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_payload_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *QuotingPayload) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
+}
+
+func (x *QuotingPayload) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+// Withdraws an erasure that a hold has deferred. Requires two signers.
+type WithdrawErasure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
+	OrderIndex    uint64                 `protobuf:"varint,2,opt,name=order_index,json=orderIndex,proto3" json:"order_index,omitempty"` // its ErasureDeferred entry
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WithdrawErasure) Reset() {
+	*x = WithdrawErasure{}
+	mi := &file_proofline_v1_payload_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WithdrawErasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WithdrawErasure) ProtoMessage() {}
+
+func (x *WithdrawErasure) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_payload_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WithdrawErasure.ProtoReflect.Descriptor instead.
+func (*WithdrawErasure) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_payload_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *WithdrawErasure) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+func (x *WithdrawErasure) GetOrderIndex() uint64 {
+	if x != nil {
+		return x.OrderIndex
+	}
+	return 0
+}
+
+func (x *WithdrawErasure) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // The question of an access of the kind PAYLOAD_BATCH_READ: which payloads were read.
 type PayloadSelection struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -188,7 +326,7 @@ type PayloadSelection struct {
 
 func (x *PayloadSelection) Reset() {
 	*x = PayloadSelection{}
-	mi := &file_proofline_v1_payload_proto_msgTypes[2]
+	mi := &file_proofline_v1_payload_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -200,7 +338,7 @@ func (x *PayloadSelection) String() string {
 func (*PayloadSelection) ProtoMessage() {}
 
 func (x *PayloadSelection) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_payload_proto_msgTypes[2]
+	mi := &file_proofline_v1_payload_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -213,7 +351,7 @@ func (x *PayloadSelection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadSelection.ProtoReflect.Descriptor instead.
 func (*PayloadSelection) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_payload_proto_rawDescGZIP(), []int{2}
+	return file_proofline_v1_payload_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PayloadSelection) GetTenantId() string {
@@ -279,7 +417,7 @@ type SearchScope struct {
 
 func (x *SearchScope) Reset() {
 	*x = SearchScope{}
-	mi := &file_proofline_v1_payload_proto_msgTypes[3]
+	mi := &file_proofline_v1_payload_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -291,7 +429,7 @@ func (x *SearchScope) String() string {
 func (*SearchScope) ProtoMessage() {}
 
 func (x *SearchScope) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_payload_proto_msgTypes[3]
+	mi := &file_proofline_v1_payload_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -304,7 +442,7 @@ func (x *SearchScope) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchScope.ProtoReflect.Descriptor instead.
 func (*SearchScope) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_payload_proto_rawDescGZIP(), []int{3}
+	return file_proofline_v1_payload_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SearchScope) GetTenantId() string {
@@ -354,7 +492,7 @@ type SetRetention struct {
 
 func (x *SetRetention) Reset() {
 	*x = SetRetention{}
-	mi := &file_proofline_v1_payload_proto_msgTypes[4]
+	mi := &file_proofline_v1_payload_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -366,7 +504,7 @@ func (x *SetRetention) String() string {
 func (*SetRetention) ProtoMessage() {}
 
 func (x *SetRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_payload_proto_msgTypes[4]
+	mi := &file_proofline_v1_payload_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -379,7 +517,7 @@ func (x *SetRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetention.ProtoReflect.Descriptor instead.
 func (*SetRetention) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_payload_proto_rawDescGZIP(), []int{4}
+	return file_proofline_v1_payload_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SetRetention) GetTenantId() string {
@@ -413,7 +551,7 @@ type PayloadList struct {
 
 func (x *PayloadList) Reset() {
 	*x = PayloadList{}
-	mi := &file_proofline_v1_payload_proto_msgTypes[5]
+	mi := &file_proofline_v1_payload_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -425,7 +563,7 @@ func (x *PayloadList) String() string {
 func (*PayloadList) ProtoMessage() {}
 
 func (x *PayloadList) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_payload_proto_msgTypes[5]
+	mi := &file_proofline_v1_payload_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -438,7 +576,7 @@ func (x *PayloadList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadList.ProtoReflect.Descriptor instead.
 func (*PayloadList) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_payload_proto_rawDescGZIP(), []int{5}
+	return file_proofline_v1_payload_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PayloadList) GetPayloads() []*DisclosedPayload {
@@ -463,7 +601,7 @@ type DisclosedPayload struct {
 
 func (x *DisclosedPayload) Reset() {
 	*x = DisclosedPayload{}
-	mi := &file_proofline_v1_payload_proto_msgTypes[6]
+	mi := &file_proofline_v1_payload_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -475,7 +613,7 @@ func (x *DisclosedPayload) String() string {
 func (*DisclosedPayload) ProtoMessage() {}
 
 func (x *DisclosedPayload) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_payload_proto_msgTypes[6]
+	mi := &file_proofline_v1_payload_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -488,7 +626,7 @@ func (x *DisclosedPayload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisclosedPayload.ProtoReflect.Descriptor instead.
 func (*DisclosedPayload) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_payload_proto_rawDescGZIP(), []int{6}
+	return file_proofline_v1_payload_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DisclosedPayload) GetIndex() uint64 {
@@ -539,7 +677,7 @@ type DisclosedPayload_Salt struct {
 }
 
 type DisclosedPayload_ErasedBy struct {
-	ErasedBy uint64 `protobuf:"varint,4,opt,name=erased_by,json=erasedBy,proto3,oneof"` // entry of the erasure
+	ErasedBy uint64 `protobuf:"varint,4,opt,name=erased_by,json=erasedBy,proto3,oneof"` // entry of the erasure: its command, or ErasureCarriedOut
 }
 
 func (*DisclosedPayload_Salt) isDisclosedPayload_State() {}
@@ -550,12 +688,13 @@ var File_proofline_v1_payload_proto protoreflect.FileDescriptor
 
 const file_proofline_v1_payload_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproofline/v1/payload.proto\x12\fproofline.v1\"u\n" +
+	"\x1aproofline/v1/payload.proto\x12\fproofline.v1\"\x91\x01\n" +
 	"\fEraseSubject\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x16\n" +
 	"\x06issuer\x18\x02 \x01(\tR\x06issuer\x12\x18\n" +
 	"\asubject\x18\x03 \x01(\tR\asubject\x12\x16\n" +
-	"\x06ground\x18\x04 \x01(\tR\x06ground\"\xa0\x01\n" +
+	"\x06ground\x18\x04 \x01(\tR\x06ground\x12\x1a\n" +
+	"\bstanding\x18\x05 \x01(\bR\bstanding\"\xf2\x01\n" +
 	"\rErasePayloads\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x1f\n" +
 	"\vsession_ids\x18\x02 \x03(\tR\n" +
@@ -563,7 +702,18 @@ const file_proofline_v1_payload_proto_rawDesc = "" +
 	"\ventry_index\x18\x03 \x01(\x04R\n" +
 	"entryIndex\x12\x18\n" +
 	"\adigests\x18\x04 \x03(\fR\adigests\x12\x16\n" +
-	"\x06ground\x18\x05 \x01(\tR\x06ground\"\xe1\x01\n" +
+	"\x06ground\x18\x05 \x01(\tR\x06ground\x12\x1a\n" +
+	"\bstanding\x18\x06 \x01(\bR\bstanding\x124\n" +
+	"\x06quotes\x18\a \x03(\v2\x1c.proofline.v1.QuotingPayloadR\x06quotes\"G\n" +
+	"\x0eQuotingPayload\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\"g\n" +
+	"\x0fWithdrawErasure\x12\x1b\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x1f\n" +
+	"\vorder_index\x18\x02 \x01(\x04R\n" +
+	"orderIndex\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xe1\x01\n" +
 	"\x10PayloadSelection\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x1f\n" +
 	"\vsession_ids\x18\x02 \x03(\tR\n" +
@@ -610,23 +760,26 @@ func file_proofline_v1_payload_proto_rawDescGZIP() []byte {
 	return file_proofline_v1_payload_proto_rawDescData
 }
 
-var file_proofline_v1_payload_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_proofline_v1_payload_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_proofline_v1_payload_proto_goTypes = []any{
 	(*EraseSubject)(nil),     // 0: proofline.v1.EraseSubject
 	(*ErasePayloads)(nil),    // 1: proofline.v1.ErasePayloads
-	(*PayloadSelection)(nil), // 2: proofline.v1.PayloadSelection
-	(*SearchScope)(nil),      // 3: proofline.v1.SearchScope
-	(*SetRetention)(nil),     // 4: proofline.v1.SetRetention
-	(*PayloadList)(nil),      // 5: proofline.v1.PayloadList
-	(*DisclosedPayload)(nil), // 6: proofline.v1.DisclosedPayload
+	(*QuotingPayload)(nil),   // 2: proofline.v1.QuotingPayload
+	(*WithdrawErasure)(nil),  // 3: proofline.v1.WithdrawErasure
+	(*PayloadSelection)(nil), // 4: proofline.v1.PayloadSelection
+	(*SearchScope)(nil),      // 5: proofline.v1.SearchScope
+	(*SetRetention)(nil),     // 6: proofline.v1.SetRetention
+	(*PayloadList)(nil),      // 7: proofline.v1.PayloadList
+	(*DisclosedPayload)(nil), // 8: proofline.v1.DisclosedPayload
 }
 var file_proofline_v1_payload_proto_depIdxs = []int32{
-	6, // 0: proofline.v1.PayloadList.payloads:type_name -> proofline.v1.DisclosedPayload
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	2, // 0: proofline.v1.ErasePayloads.quotes:type_name -> proofline.v1.QuotingPayload
+	8, // 1: proofline.v1.PayloadList.payloads:type_name -> proofline.v1.DisclosedPayload
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_proofline_v1_payload_proto_init() }
@@ -634,7 +787,7 @@ func file_proofline_v1_payload_proto_init() {
 	if File_proofline_v1_payload_proto != nil {
 		return
 	}
-	file_proofline_v1_payload_proto_msgTypes[6].OneofWrappers = []any{
+	file_proofline_v1_payload_proto_msgTypes[8].OneofWrappers = []any{
 		(*DisclosedPayload_Salt)(nil),
 		(*DisclosedPayload_ErasedBy)(nil),
 	}
@@ -644,7 +797,7 @@ func file_proofline_v1_payload_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proofline_v1_payload_proto_rawDesc), len(file_proofline_v1_payload_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

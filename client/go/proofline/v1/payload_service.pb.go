@@ -1549,6 +1549,269 @@ func (x *RetentionReport) GetHolds() []*HoldSummary {
 	return nil
 }
 
+// Names one of a hold and a containment.
+type PreviewReleaseRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	HoldId        uint64                 `protobuf:"varint,1,opt,name=hold_id,json=holdId,proto3" json:"hold_id,omitempty"`
+	ContainmentId uint64                 `protobuf:"varint,2,opt,name=containment_id,json=containmentId,proto3" json:"containment_id,omitempty"` // as if it were released with `ends_hold`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewReleaseRequest) Reset() {
+	*x = PreviewReleaseRequest{}
+	mi := &file_proofline_v1_payload_service_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewReleaseRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewReleaseRequest) ProtoMessage() {}
+
+func (x *PreviewReleaseRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_payload_service_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewReleaseRequest.ProtoReflect.Descriptor instead.
+func (*PreviewReleaseRequest) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_payload_service_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *PreviewReleaseRequest) GetHoldId() uint64 {
+	if x != nil {
+		return x.HoldId
+	}
+	return 0
+}
+
+func (x *PreviewReleaseRequest) GetContainmentId() uint64 {
+	if x != nil {
+		return x.ContainmentId
+	}
+	return 0
+}
+
+type PreviewReleaseResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	HoldId        uint64                 `protobuf:"varint,1,opt,name=hold_id,json=holdId,proto3" json:"hold_id,omitempty"` // the hold that would end; 0: none
+	Erasures      []*StandingErasure     `protobuf:"bytes,2,rep,name=erasures,proto3" json:"erasures,omitempty"`            // those that the ledger would carry out
+	Expiring      []*ExpiringPayloads    `protobuf:"bytes,3,rep,name=expiring,proto3" json:"expiring,omitempty"`            // for each of the hold's tenants that has a retention
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewReleaseResponse) Reset() {
+	*x = PreviewReleaseResponse{}
+	mi := &file_proofline_v1_payload_service_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewReleaseResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewReleaseResponse) ProtoMessage() {}
+
+func (x *PreviewReleaseResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_payload_service_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewReleaseResponse.ProtoReflect.Descriptor instead.
+func (*PreviewReleaseResponse) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_payload_service_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *PreviewReleaseResponse) GetHoldId() uint64 {
+	if x != nil {
+		return x.HoldId
+	}
+	return 0
+}
+
+func (x *PreviewReleaseResponse) GetErasures() []*StandingErasure {
+	if x != nil {
+		return x.Erasures
+	}
+	return nil
+}
+
+func (x *PreviewReleaseResponse) GetExpiring() []*ExpiringPayloads {
+	if x != nil {
+		return x.Expiring
+	}
+	return nil
+}
+
+type StandingErasure struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	OrderIndex uint64                 `protobuf:"varint,1,opt,name=order_index,json=orderIndex,proto3" json:"order_index,omitempty"`
+	// Types that are valid to be assigned to Command:
+	//
+	//	*StandingErasure_Subject
+	//	*StandingErasure_Payloads
+	Command       isStandingErasure_Command `protobuf_oneof:"command"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StandingErasure) Reset() {
+	*x = StandingErasure{}
+	mi := &file_proofline_v1_payload_service_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandingErasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandingErasure) ProtoMessage() {}
+
+func (x *StandingErasure) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_payload_service_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandingErasure.ProtoReflect.Descriptor instead.
+func (*StandingErasure) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_payload_service_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *StandingErasure) GetOrderIndex() uint64 {
+	if x != nil {
+		return x.OrderIndex
+	}
+	return 0
+}
+
+func (x *StandingErasure) GetCommand() isStandingErasure_Command {
+	if x != nil {
+		return x.Command
+	}
+	return nil
+}
+
+func (x *StandingErasure) GetSubject() *EraseSubject {
+	if x != nil {
+		if x, ok := x.Command.(*StandingErasure_Subject); ok {
+			return x.Subject
+		}
+	}
+	return nil
+}
+
+func (x *StandingErasure) GetPayloads() *ErasePayloads {
+	if x != nil {
+		if x, ok := x.Command.(*StandingErasure_Payloads); ok {
+			return x.Payloads
+		}
+	}
+	return nil
+}
+
+type isStandingErasure_Command interface {
+	isStandingErasure_Command()
+}
+
+type StandingErasure_Subject struct {
+	Subject *EraseSubject `protobuf:"bytes,2,opt,name=subject,proto3,oneof"`
+}
+
+type StandingErasure_Payloads struct {
+	Payloads *ErasePayloads `protobuf:"bytes,3,opt,name=payloads,proto3,oneof"`
+}
+
+func (*StandingErasure_Subject) isStandingErasure_Command() {}
+
+func (*StandingErasure_Payloads) isStandingErasure_Command() {}
+
+type ExpiringPayloads struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
+	Days          uint32                 `protobuf:"varint,2,opt,name=days,proto3" json:"days,omitempty"`                                    // the retention
+	KeptByHolds   uint64                 `protobuf:"varint,3,opt,name=kept_by_holds,json=keptByHolds,proto3" json:"kept_by_holds,omitempty"` // as in RetentionReport. Those that no other hold covers would expire
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpiringPayloads) Reset() {
+	*x = ExpiringPayloads{}
+	mi := &file_proofline_v1_payload_service_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpiringPayloads) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpiringPayloads) ProtoMessage() {}
+
+func (x *ExpiringPayloads) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_payload_service_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpiringPayloads.ProtoReflect.Descriptor instead.
+func (*ExpiringPayloads) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_payload_service_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ExpiringPayloads) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+func (x *ExpiringPayloads) GetDays() uint32 {
+	if x != nil {
+		return x.Days
+	}
+	return 0
+}
+
+func (x *ExpiringPayloads) GetKeptByHolds() uint64 {
+	if x != nil {
+		return x.KeptByHolds
+	}
+	return 0
+}
+
 var File_proofline_v1_payload_service_proto protoreflect.FileDescriptor
 
 const file_proofline_v1_payload_service_proto_rawDesc = "" +
@@ -1673,12 +1936,29 @@ const file_proofline_v1_payload_service_proto_rawDesc = "" +
 	"\x0eoldest_unix_ns\x18\b \x01(\x06R\foldestUnixNs\x12\"\n" +
 	"\rkept_by_holds\x18\t \x01(\x04R\vkeptByHolds\x12/\n" +
 	"\x05holds\x18\n" +
-	" \x03(\v2\x19.proofline.v1.HoldSummaryR\x05holds*\x7f\n" +
+	" \x03(\v2\x19.proofline.v1.HoldSummaryR\x05holds\"W\n" +
+	"\x15PreviewReleaseRequest\x12\x17\n" +
+	"\ahold_id\x18\x01 \x01(\x04R\x06holdId\x12%\n" +
+	"\x0econtainment_id\x18\x02 \x01(\x04R\rcontainmentId\"\xa8\x01\n" +
+	"\x16PreviewReleaseResponse\x12\x17\n" +
+	"\ahold_id\x18\x01 \x01(\x04R\x06holdId\x129\n" +
+	"\berasures\x18\x02 \x03(\v2\x1d.proofline.v1.StandingErasureR\berasures\x12:\n" +
+	"\bexpiring\x18\x03 \x03(\v2\x1e.proofline.v1.ExpiringPayloadsR\bexpiring\"\xb0\x01\n" +
+	"\x0fStandingErasure\x12\x1f\n" +
+	"\vorder_index\x18\x01 \x01(\x04R\n" +
+	"orderIndex\x126\n" +
+	"\asubject\x18\x02 \x01(\v2\x1a.proofline.v1.EraseSubjectH\x00R\asubject\x129\n" +
+	"\bpayloads\x18\x03 \x01(\v2\x1b.proofline.v1.ErasePayloadsH\x00R\bpayloadsB\t\n" +
+	"\acommand\"g\n" +
+	"\x10ExpiringPayloads\x12\x1b\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x12\n" +
+	"\x04days\x18\x02 \x01(\rR\x04days\x12\"\n" +
+	"\rkept_by_holds\x18\x03 \x01(\x04R\vkeptByHolds*\x7f\n" +
 	"\tSearchEnd\x12\x1a\n" +
 	"\x16SEARCH_END_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aSEARCH_END_PERIOD_SEARCHED\x10\x01\x12\x1c\n" +
 	"\x18SEARCH_END_LIMIT_REACHED\x10\x02\x12\x18\n" +
-	"\x14SEARCH_END_TIMED_OUT\x10\x032\xdb\x04\n" +
+	"\x14SEARCH_END_TIMED_OUT\x10\x032\xb8\x05\n" +
 	"\bPayloads\x12O\n" +
 	"\n" +
 	"PutPayload\x12\x1f.proofline.v1.PutPayloadRequest\x1a .proofline.v1.PutPayloadResponse\x12R\n" +
@@ -1689,7 +1969,8 @@ const file_proofline_v1_payload_service_proto_rawDesc = "" +
 	"\x0eSearchPayloads\x12#.proofline.v1.SearchPayloadsRequest\x1a$.proofline.v1.SearchPayloadsResponse0\x01\x12O\n" +
 	"\n" +
 	"GetErasure\x12\x1f.proofline.v1.GetErasureRequest\x1a .proofline.v1.GetErasureResponse\x12P\n" +
-	"\fGetRetention\x12!.proofline.v1.GetRetentionRequest\x1a\x1d.proofline.v1.RetentionReportB?\n" +
+	"\fGetRetention\x12!.proofline.v1.GetRetentionRequest\x1a\x1d.proofline.v1.RetentionReport\x12[\n" +
+	"\x0ePreviewRelease\x12#.proofline.v1.PreviewReleaseRequest\x1a$.proofline.v1.PreviewReleaseResponseB?\n" +
 	"\fproofline.v1B\x13PayloadServiceProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3"
 
 var (
@@ -1705,7 +1986,7 @@ func file_proofline_v1_payload_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proofline_v1_payload_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proofline_v1_payload_service_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_proofline_v1_payload_service_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_proofline_v1_payload_service_proto_goTypes = []any{
 	(SearchEnd)(0),                 // 0: proofline.v1.SearchEnd
 	(*PutPayloadRequest)(nil),      // 1: proofline.v1.PutPayloadRequest
@@ -1729,10 +2010,15 @@ var file_proofline_v1_payload_service_proto_goTypes = []any{
 	(*NodeErasure)(nil),            // 19: proofline.v1.NodeErasure
 	(*GetRetentionRequest)(nil),    // 20: proofline.v1.GetRetentionRequest
 	(*RetentionReport)(nil),        // 21: proofline.v1.RetentionReport
-	(*SearchScope)(nil),            // 22: proofline.v1.SearchScope
-	(Verdict)(0),                   // 23: proofline.v1.Verdict
-	(*ErasePayloads)(nil),          // 24: proofline.v1.ErasePayloads
-	(*HoldSummary)(nil),            // 25: proofline.v1.HoldSummary
+	(*PreviewReleaseRequest)(nil),  // 22: proofline.v1.PreviewReleaseRequest
+	(*PreviewReleaseResponse)(nil), // 23: proofline.v1.PreviewReleaseResponse
+	(*StandingErasure)(nil),        // 24: proofline.v1.StandingErasure
+	(*ExpiringPayloads)(nil),       // 25: proofline.v1.ExpiringPayloads
+	(*SearchScope)(nil),            // 26: proofline.v1.SearchScope
+	(Verdict)(0),                   // 27: proofline.v1.Verdict
+	(*ErasePayloads)(nil),          // 28: proofline.v1.ErasePayloads
+	(*HoldSummary)(nil),            // 29: proofline.v1.HoldSummary
+	(*EraseSubject)(nil),           // 30: proofline.v1.EraseSubject
 }
 var file_proofline_v1_payload_service_proto_depIdxs = []int32{
 	4,  // 0: proofline.v1.PutPayloadsRequest.payloads:type_name -> proofline.v1.UploadedPayload
@@ -1740,33 +2026,39 @@ var file_proofline_v1_payload_service_proto_depIdxs = []int32{
 	8,  // 2: proofline.v1.ReadPayloadsRequest.payloads:type_name -> proofline.v1.PayloadRef
 	10, // 3: proofline.v1.ReadPayloadsResponse.results:type_name -> proofline.v1.PayloadResult
 	6,  // 4: proofline.v1.PayloadResult.status:type_name -> proofline.v1.PayloadStatus
-	22, // 5: proofline.v1.SearchPayloadsRequest.scope:type_name -> proofline.v1.SearchScope
+	26, // 5: proofline.v1.SearchPayloadsRequest.scope:type_name -> proofline.v1.SearchScope
 	13, // 6: proofline.v1.SearchPayloadsResponse.matches:type_name -> proofline.v1.SearchMatch
 	14, // 7: proofline.v1.SearchPayloadsResponse.counts:type_name -> proofline.v1.SearchCounts
 	0,  // 8: proofline.v1.SearchPayloadsResponse.end:type_name -> proofline.v1.SearchEnd
-	23, // 9: proofline.v1.SearchMatch.verdict:type_name -> proofline.v1.Verdict
+	27, // 9: proofline.v1.SearchMatch.verdict:type_name -> proofline.v1.Verdict
 	19, // 10: proofline.v1.GetErasureResponse.nodes:type_name -> proofline.v1.NodeErasure
-	24, // 11: proofline.v1.GetErasureResponse.command:type_name -> proofline.v1.ErasePayloads
-	25, // 12: proofline.v1.RetentionReport.holds:type_name -> proofline.v1.HoldSummary
-	1,  // 13: proofline.v1.Payloads.PutPayload:input_type -> proofline.v1.PutPayloadRequest
-	3,  // 14: proofline.v1.Payloads.PutPayloads:input_type -> proofline.v1.PutPayloadsRequest
-	15, // 15: proofline.v1.Payloads.GetPayload:input_type -> proofline.v1.GetPayloadRequest
-	7,  // 16: proofline.v1.Payloads.ReadPayloads:input_type -> proofline.v1.ReadPayloadsRequest
-	11, // 17: proofline.v1.Payloads.SearchPayloads:input_type -> proofline.v1.SearchPayloadsRequest
-	17, // 18: proofline.v1.Payloads.GetErasure:input_type -> proofline.v1.GetErasureRequest
-	20, // 19: proofline.v1.Payloads.GetRetention:input_type -> proofline.v1.GetRetentionRequest
-	2,  // 20: proofline.v1.Payloads.PutPayload:output_type -> proofline.v1.PutPayloadResponse
-	5,  // 21: proofline.v1.Payloads.PutPayloads:output_type -> proofline.v1.PutPayloadsResponse
-	16, // 22: proofline.v1.Payloads.GetPayload:output_type -> proofline.v1.GetPayloadResponse
-	9,  // 23: proofline.v1.Payloads.ReadPayloads:output_type -> proofline.v1.ReadPayloadsResponse
-	12, // 24: proofline.v1.Payloads.SearchPayloads:output_type -> proofline.v1.SearchPayloadsResponse
-	18, // 25: proofline.v1.Payloads.GetErasure:output_type -> proofline.v1.GetErasureResponse
-	21, // 26: proofline.v1.Payloads.GetRetention:output_type -> proofline.v1.RetentionReport
-	20, // [20:27] is the sub-list for method output_type
-	13, // [13:20] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	28, // 11: proofline.v1.GetErasureResponse.command:type_name -> proofline.v1.ErasePayloads
+	29, // 12: proofline.v1.RetentionReport.holds:type_name -> proofline.v1.HoldSummary
+	24, // 13: proofline.v1.PreviewReleaseResponse.erasures:type_name -> proofline.v1.StandingErasure
+	25, // 14: proofline.v1.PreviewReleaseResponse.expiring:type_name -> proofline.v1.ExpiringPayloads
+	30, // 15: proofline.v1.StandingErasure.subject:type_name -> proofline.v1.EraseSubject
+	28, // 16: proofline.v1.StandingErasure.payloads:type_name -> proofline.v1.ErasePayloads
+	1,  // 17: proofline.v1.Payloads.PutPayload:input_type -> proofline.v1.PutPayloadRequest
+	3,  // 18: proofline.v1.Payloads.PutPayloads:input_type -> proofline.v1.PutPayloadsRequest
+	15, // 19: proofline.v1.Payloads.GetPayload:input_type -> proofline.v1.GetPayloadRequest
+	7,  // 20: proofline.v1.Payloads.ReadPayloads:input_type -> proofline.v1.ReadPayloadsRequest
+	11, // 21: proofline.v1.Payloads.SearchPayloads:input_type -> proofline.v1.SearchPayloadsRequest
+	17, // 22: proofline.v1.Payloads.GetErasure:input_type -> proofline.v1.GetErasureRequest
+	20, // 23: proofline.v1.Payloads.GetRetention:input_type -> proofline.v1.GetRetentionRequest
+	22, // 24: proofline.v1.Payloads.PreviewRelease:input_type -> proofline.v1.PreviewReleaseRequest
+	2,  // 25: proofline.v1.Payloads.PutPayload:output_type -> proofline.v1.PutPayloadResponse
+	5,  // 26: proofline.v1.Payloads.PutPayloads:output_type -> proofline.v1.PutPayloadsResponse
+	16, // 27: proofline.v1.Payloads.GetPayload:output_type -> proofline.v1.GetPayloadResponse
+	9,  // 28: proofline.v1.Payloads.ReadPayloads:output_type -> proofline.v1.ReadPayloadsResponse
+	12, // 29: proofline.v1.Payloads.SearchPayloads:output_type -> proofline.v1.SearchPayloadsResponse
+	18, // 30: proofline.v1.Payloads.GetErasure:output_type -> proofline.v1.GetErasureResponse
+	21, // 31: proofline.v1.Payloads.GetRetention:output_type -> proofline.v1.RetentionReport
+	23, // 32: proofline.v1.Payloads.PreviewRelease:output_type -> proofline.v1.PreviewReleaseResponse
+	25, // [25:33] is the sub-list for method output_type
+	17, // [17:25] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_proofline_v1_payload_service_proto_init() }
@@ -1777,13 +2069,17 @@ func file_proofline_v1_payload_service_proto_init() {
 	file_proofline_v1_api_proto_init()
 	file_proofline_v1_event_proto_init()
 	file_proofline_v1_payload_proto_init()
+	file_proofline_v1_payload_service_proto_msgTypes[23].OneofWrappers = []any{
+		(*StandingErasure_Subject)(nil),
+		(*StandingErasure_Payloads)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proofline_v1_payload_service_proto_rawDesc), len(file_proofline_v1_payload_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

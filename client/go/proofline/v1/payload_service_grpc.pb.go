@@ -29,6 +29,7 @@ const (
 	Payloads_SearchPayloads_FullMethodName = "/proofline.v1.Payloads/SearchPayloads"
 	Payloads_GetErasure_FullMethodName     = "/proofline.v1.Payloads/GetErasure"
 	Payloads_GetRetention_FullMethodName   = "/proofline.v1.Payloads/GetRetention"
+	Payloads_PreviewRelease_FullMethodName = "/proofline.v1.Payloads/PreviewRelease"
 )
 
 // PayloadsClient is the client API for Payloads service.
@@ -50,6 +51,8 @@ type PayloadsClient interface {
 	GetErasure(ctx context.Context, in *GetErasureRequest, opts ...grpc.CallOption) (*GetErasureResponse, error)
 	// Reports a tenant's retention period, its stored payloads, and the holds that preserve older ones.
 	GetRetention(ctx context.Context, in *GetRetentionRequest, opts ...grpc.CallOption) (*RetentionReport, error)
+	// Reports what the release of a hold or a containment would erase, or let expire.
+	PreviewRelease(ctx context.Context, in *PreviewReleaseRequest, opts ...grpc.CallOption) (*PreviewReleaseResponse, error)
 }
 
 type payloadsClient struct {
@@ -148,6 +151,16 @@ func (c *payloadsClient) GetRetention(ctx context.Context, in *GetRetentionReque
 	return out, nil
 }
 
+func (c *payloadsClient) PreviewRelease(ctx context.Context, in *PreviewReleaseRequest, opts ...grpc.CallOption) (*PreviewReleaseResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PreviewReleaseResponse)
+	err := c.cc.Invoke(ctx, Payloads_PreviewRelease_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PayloadsServer is the server API for Payloads service.
 // All implementations must embed UnimplementedPayloadsServer
 // for forward compatibility.
@@ -167,6 +180,8 @@ type PayloadsServer interface {
 	GetErasure(context.Context, *GetErasureRequest) (*GetErasureResponse, error)
 	// Reports a tenant's retention period, its stored payloads, and the holds that preserve older ones.
 	GetRetention(context.Context, *GetRetentionRequest) (*RetentionReport, error)
+	// Reports what the release of a hold or a containment would erase, or let expire.
+	PreviewRelease(context.Context, *PreviewReleaseRequest) (*PreviewReleaseResponse, error)
 	mustEmbedUnimplementedPayloadsServer()
 }
 
@@ -197,6 +212,9 @@ func (UnimplementedPayloadsServer) GetErasure(context.Context, *GetErasureReques
 }
 func (UnimplementedPayloadsServer) GetRetention(context.Context, *GetRetentionRequest) (*RetentionReport, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetRetention not implemented")
+}
+func (UnimplementedPayloadsServer) PreviewRelease(context.Context, *PreviewReleaseRequest) (*PreviewReleaseResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PreviewRelease not implemented")
 }
 func (UnimplementedPayloadsServer) mustEmbedUnimplementedPayloadsServer() {}
 func (UnimplementedPayloadsServer) testEmbeddedByValue()                  {}
@@ -331,6 +349,24 @@ func _Payloads_GetRetention_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Payloads_PreviewRelease_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PreviewReleaseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PayloadsServer).PreviewRelease(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Payloads_PreviewRelease_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PayloadsServer).PreviewRelease(ctx, req.(*PreviewReleaseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Payloads_ServiceDesc is the grpc.ServiceDesc for Payloads service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -357,6 +393,10 @@ var Payloads_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetRetention",
 			Handler:    _Payloads_GetRetention_Handler,
+		},
+		{
+			MethodName: "PreviewRelease",
+			Handler:    _Payloads_PreviewRelease_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

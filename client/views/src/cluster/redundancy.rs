@@ -1,6 +1,6 @@
 //! Warns where one more lost key or disk would be too many.
 
-use proofline_proto::v1;
+use proofline_proto::v1::{self, BackupContent};
 
 use crate::{
     clock::{SECOND_NS, now_ns},
@@ -9,6 +9,10 @@ use crate::{
 
 /// A daily backup may fail once.
 const BACKUP_AGE_MAX_NS: u64 = 2 * 86_400 * SECOND_NS;
+
+/// The remedy for a backup that lacks payloads.
+pub const CHOOSE_PAYLOADS: &str =
+    "give the backup --payloads --keys DIR, or decline them with --without-payloads";
 
 /// Warns of too few registrars, responders or administrators.
 pub fn key_warnings(found: &v1::Redundancy) -> Vec<String> {
@@ -71,10 +75,22 @@ pub(super) fn warnings(found: &v1::Redundancy) -> Vec<String> {
             .to_owned()
     });
 
+    let payloads = match found.last_backup_content() {
+        BackupContent::PayloadsMissing => Some(format!(
+            "the last backup lacks the payloads, such as prompts: {CHOOSE_PAYLOADS}"
+        )),
+        BackupContent::Unspecified if found.last_backup_unix_ns > 0 => Some(
+            "the last backup may lack the payloads: upgrade the nodes and the program that makes it"
+                .to_owned(),
+        ),
+        BackupContent::Unspecified | BackupContent::Complete | BackupContent::PayloadsDeclined => None,
+    };
+
     key_warnings(found)
         .into_iter()
         .chain(scarce)
         .chain(backup)
+        .chain(payloads)
         .collect()
 }
 
@@ -99,10 +115,14 @@ pub fn copies(ended: &v1::EndedLogCopies) -> String {
 }
 
 pub fn last_backup(found: &v1::Redundancy) -> String {
+    let content = match found.last_backup_content() {
+        BackupContent::Unspecified | BackupContent::Complete => "",
+        BackupContent::PayloadsDeclined | BackupContent::PayloadsMissing => ", without payloads",
+    };
     match found.last_backup_unix_ns {
         0 => "none known".to_owned(),
         at => format!(
-            "{}, {} hours ago",
+            "{}, {} hours ago{content}",
             describe::time(at),
             now_ns().saturating_sub(at) / SECOND_NS / 3_600
         ),
@@ -131,6 +151,7 @@ mod tests {
             administrators: 2,
             ended_logs,
             last_backup_unix_ns,
+            last_backup_content: BackupContent::PayloadsDeclined.into(),
             loss_reports: 0,
         };
         assert_eq!(warnings(&safe), [""; 0]);
@@ -183,6 +204,13 @@ mod tests {
                     ..safe.clone()
                 },
                 "no backup",
+            ),
+            (
+                v1::Redundancy {
+                    last_backup_content: BackupContent::Unspecified.into(),
+                    ..safe.clone()
+                },
+                "may lack the payloads",
             ),
         ] {
             assert!(

@@ -132,8 +132,10 @@ backup:
   serviceAccount: ""
   # MiB of old objects that each run reads again.
   rereadMiB: 16
-  # To back up payloads too, an existing claim for their keys. A restore mounts it on all node pods, so it must be ReadWriteMany.
+  # An existing claim for the keys of payloads, such as prompts. A restore mounts it on all node pods, so it must be ReadWriteMany.
   payloadKeysClaim: ""
+  # In place of that claim: back up only the entries. A restore then has no payloads.
+  withoutPayloads: false
   # Another bucket for the payloads, if the first is versioned or locked.
   payloadsAddress: ""
   storage: 1Gi

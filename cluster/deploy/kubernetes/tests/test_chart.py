@@ -159,7 +159,7 @@ def ledger(site, cluster):
     assigned = {"podTemplate": {"spec": {"securityContext": security}}}
     site.write_values(dict.fromkeys(("nodes", "relays", "console", "backup"), assigned))
     # The schedule names a day that hardly comes, so that the tests start every job.
-    backup = {"address": BACKUP, "payloadKeysClaim": "payload-keys", "schedule": "0 0 29 2 *"}
+    backup = {"address": BACKUP, "schedule": "0 0 29 2 *"}
     site.write_values({"backup": backup, "caConfigMap": "company", "image": {"tag": cluster.tag}})
 
     [[*prepare, install]] = blocks("Install")
@@ -420,7 +420,7 @@ def test_released_chart_upgrades_with_its_values(site: Site, cluster: Cluster) -
     site.run(f"mkdir released; git -C {page.CHECKOUT} archive {RELEASED} cluster/deploy | tar --extract --directory released")
     values = f"backup.address=s3://backups,image.tag={cluster.tag},nodes.resources.requests.cpu=10m,nodes.resources.requests.memory=64Mi"
     site.run(f"helm -n old install old released/cluster/deploy/kubernetes/chart --create-namespace --set {values}")
-    site.run("helm -n old upgrade old ./chart --reuse-values")
+    site.run("helm -n old upgrade old ./chart --reuse-values --set backup.withoutPayloads=true")
     site.people.delete_pods(*(f"old/old-{n}" for n in (1, 2, 3)))
 
     def refusals() -> list[str]:

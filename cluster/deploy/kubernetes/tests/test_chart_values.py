@@ -25,7 +25,8 @@ EVERYTHING = [
 
 
 def render(*values: str, file: str = "{}") -> subprocess.CompletedProcess[str]:
-    command = [tools() / "helm", "template", "proofline", CHART, "-f", "-", "--set", ",".join(["backup.address=s3://backups", *values])]
+    required = "backup.address=s3://backups,backup.payloadKeysClaim=keys"
+    command = [tools() / "helm", "template", "proofline", CHART, "-f", "-", "--set", ",".join([required, *values])]
     return subprocess.run(command, env={"KUBECONFIG": "/dev/null"}, input=file, capture_output=True, text=True)
 
 
@@ -40,6 +41,11 @@ def pods(values: Object) -> dict[str, Object]:
 
 def node(spec: Object) -> Object:
     return dict(pods({"nodes": {"podTemplate": {"spec": spec}}})["node"]["spec"])
+
+
+def test_backup_declines_payloads_only_when_told() -> None:
+    assert "--without-payloads" not in render().stdout
+    assert "- --without-payloads" in render("backup.payloadKeysClaim=,backup.withoutPayloads=true").stdout
 
 
 @pytest.mark.parametrize("version", ["1.29", "1.37"])
@@ -57,7 +63,9 @@ def test_every_option_fits_the_schema(version):
     [
         ("backup.address=", "set backup.address"),
         ("backup.address=/srv/backup", "does not match pattern"),
-        ("backup.payloadsAddress=s3://payloads", "needs backup.payloadKeysClaim"),
+        ("backup.payloadKeysClaim=,backup.payloadsAddress=s3://payloads", "needs backup.payloadKeysClaim"),
+        ("backup.payloadKeysClaim=", "set either backup.payloadKeysClaim"),
+        ("backup.withoutPayloads=true", "set either backup.payloadKeysClaim"),
         ("relays.admissionWebhook.enabled=true", "needs relays.enabled"),
         ("relays.admissionWebhook.token=short", "does not match pattern"),
         ("nodes.replica=5", "'replica' not allowed"),

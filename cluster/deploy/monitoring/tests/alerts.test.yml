@@ -495,6 +495,30 @@ tests:
               description: Run `journalctl -u proofline-backup` on the machine that makes the backups, or set up its timer.
               runbook: docs/operating/back-up.md#back-up-every-day
 
+  - name: a backup lacks payloads only if no node knows of a better one
+    interval: 1m
+    input_series:
+      - {series: 'proofline_backup_lacks_payloads{cluster="lacking"}', values: 1x15}
+      - {series: 'proofline_backup_lacks_payloads{cluster="repeated", instance="a"}', values: 1x15}
+      - {series: 'proofline_backup_lacks_payloads{cluster="repeated", instance="b"}', values: 0x15}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 14m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="ProoflineBackupLacksPayloads", cluster="lacking"}', value: 1}
+    alert_rule_test:
+      - alertname: ProoflineBackupLacksPayloads
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: lacking}
+            exp_annotations:
+              summary: "lacking: the last backup may lack the payloads"
+              description: Give the backup `--payloads --keys DIR`, or decline the payloads with `--without-payloads`.
+              runbook: docs/operating/back-up.md#back-up-payloads
+
   - name: only a new report of lost events fires, for a day (one sample an hour)
     interval: 1h
     input_series:

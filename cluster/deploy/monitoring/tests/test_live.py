@@ -22,6 +22,7 @@ NO_SPARE_KEYS = {"ProoflineNoSpareAdministrator", "ProoflineNoSpareRegistrar"}
 # No trouble causes these. They have only their unit tests.
 NOT_DRILLED = {
     "ProoflineAttestationsFail",
+    "ProoflineBackupLacksPayloads",
     "ProoflineClientsAtRisk",
     "ProoflineEndedLogLacksCopies",
     "ProoflineEventsLost",
@@ -72,7 +73,7 @@ def prometheus(cleanup, tmp_path_factory, healthy, troubled):
 def backed_up(healthy, prometheus):
     """Makes the healthy cluster's first backup, once its alert fires."""
     wait_for(BACKUP_OVERDUE, lambda: BACKUP_OVERDUE in firing_in(healthy, prometheus))
-    healthy.proofline("cluster backup backup --purpose drill")
+    healthy.proofline("cluster backup backup --purpose drill --without-payloads")
 
 
 @pytest.fixture(scope="module")

@@ -192,7 +192,7 @@ run evidence replay
 run log tail --once --out feed
 run evidence archive export archive
 run evidence archive check archive
-run cluster backup backup
+run cluster backup backup --without-payloads
 run cluster backup backup --check
 run cluster backup backup --to-archive backup-tiles
 run cluster trust-policy --out first.policy

@@ -2,6 +2,7 @@
 
 mod answers;
 mod backup;
+mod backup_content;
 mod buckets;
 mod payload_backup;
 mod reading;

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     api::access::{Rpc, TenantScope},
+    storage::last_backup::BackupRun,
     time::unix_ns,
 };
 
@@ -182,6 +183,7 @@ impl LogRouter {
         )?;
 
         // No backup could ever reach a size that is too large.
+        let content = request.get_ref().content();
         let record = request.into_inner().record;
         if let Some(record) = &record
             && record.size > api.own_status().await?.tree_size
@@ -191,12 +193,16 @@ impl LogRouter {
             ));
         }
 
+        let run = BackupRun {
+            unix_ns: unix_ns(),
+            content,
+        };
         let last = api.last_backup.clone();
         let records = api.backup_records.clone();
         blocking(move || {
             records
                 .merge(record)
-                .and_then(|()| last.set(unix_ns()))
+                .and_then(|()| last.set(run))
                 .map_err(|error| Status::internal(format!("cannot record the backup: {error}")))
         })
         .await?;

@@ -597,6 +597,7 @@ impl NodeContext {
         let round = self.neighbours.borrow().clone();
         let checkpoint_size = self.published_size().0;
         let commitment_size = self.confirmed.borrow().size.0;
+        let last_backup = self.last_backup.get();
 
         Ok(NodeStatus {
             node_id,
@@ -634,7 +635,8 @@ impl NodeContext {
                 .moved(head.size.log())
                 .into_iter()
                 .collect(),
-            last_backup_unix_ns: self.last_backup.unix_ns(),
+            last_backup_unix_ns: last_backup.unix_ns,
+            last_backup_content: last_backup.content.into(),
             backups: self.backup_records.all(),
             problems: self.problems(),
             retention_unix_ns: self.payloads.vault().retention_clock().now(),

@@ -14,12 +14,16 @@ use clap::{ArgGroup, Args};
 use indicatif::{HumanBytes, ProgressBar};
 use proofline_backup::{Address, Manifest, continuation_warning, has_conditional_writes};
 use proofline_client::{
-    Backup, BackupReport, BackupUpdateError, CallError, PayloadBackupCheck, PayloadBackupReport,
+    Backup, BackupReport, BackupUpdateError, PayloadBackupCheck, PayloadBackupReport,
 };
-use proofline_proto::{shell, v1};
+use proofline_proto::{
+    shell,
+    v1::{self, BackupContent},
+};
 use proofline_verifier::EntryError;
 use proofline_views::{
     Connection,
+    cluster::redundancy::CHOOSE_PAYLOADS,
     connection::CheckedCheckpoint,
     report::evidence::{
         BackupExport, BackupResult, BackupVerification, PayloadBackupResult, PayloadVerification,
@@ -44,7 +48,8 @@ const NAMED_MAX: usize = 10;
 #[derive(Debug, Args)]
 #[command(
     group = ArgGroup::new("uses_keys").args(["payloads", "check"]),
-    after_help = "Examples:\n  proofline cluster backup /srv/backup --reason nightly\n  proofline cluster backup /srv/backup --reason nightly --payloads --keys /etc/proofline/backup-keys\n  proofline cluster backup /srv/backup --check\n  proofline cluster backup 's3://bucket/ledger?region=eu-west-1' --reason nightly\n\n\
+    after_help = "Examples:\n  proofline cluster backup /srv/backup --reason nightly --payloads --keys /etc/proofline/backup-keys\n  proofline cluster backup /srv/backup --check\n  proofline cluster backup 's3://bucket/ledger?region=eu-west-1' --reason nightly --without-payloads\n\n\
+                        If the ledger has payloads, a run with neither --payloads nor --without-payloads saves the entries, and exits with 4.\n\
                         A bucket's credentials are in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.\n\
                         docs/operating/back-up.md says how to restore it."
 )]
@@ -67,6 +72,9 @@ pub(crate) struct BackupArguments {
     /// have expired
     #[arg(long, requires = "keys")]
     payloads: bool,
+    /// Back up only the entries. A restore then has no prompts, arguments or results
+    #[arg(long, conflicts_with_all = ["uses_keys", "to_archive"])]
+    without_payloads: bool,
     /// Also destroy, for good, the payloads of entries that the ledger lost in a recovery
     #[arg(long, requires = "payloads", conflicts_with = "check")]
     destroy_lost_payloads: bool,
@@ -249,13 +257,21 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
     let unavailable = payloads
         .as_ref()
         .map_or(0, |payloads| payloads.unavailable.0);
+    let (content, lacking) = match (&payloads, arguments.without_payloads) {
+        (Some(_), _) => (BackupContent::Complete, None),
+        (None, true) => (BackupContent::PayloadsDeclined, None),
+        (None, false) => match ensure_no_payloads(connection).await {
+            Ok(()) => (BackupContent::Complete, None),
+            Err(error) => (BackupContent::PayloadsMissing, Some(error)),
+        },
+    };
     if unavailable == 0 && failure.is_none() {
         let record = v1::BackupRecord {
             backup_id,
             size: checkpoint.size.0,
             address_digest: Address::parse(&arguments.directory)?.digest()?,
         };
-        report_finished(connection, record).await;
+        report_finished(connection, record, content).await;
     }
 
     let state = failure
@@ -325,6 +341,10 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
     let output = CommandOutput::new(facts(rows), result);
     if let Some(failure) = failure {
         return Ok(output.with_error(failure.into()));
+    }
+    if let Some(error) = lacking {
+        let error = anyhow!("only the entries are saved, and {error:#}: {CHOOSE_PAYLOADS}");
+        return Ok(output.with_error(error).with_exit(Exit::Undecided));
     }
     if unavailable > 0 {
         let error = anyhow!(
@@ -438,17 +458,35 @@ async fn update_payloads(
     })
 }
 
-/// Tells the nodes the time and size of this backup. Earlier releases do not keep them.
-async fn report_finished(connection: &Connection, record: v1::BackupRecord) {
+/// Fails if a node has ever stored a payload, or if too few nodes answer to rule that out.
+async fn ensure_no_payloads(connection: &Connection) -> Result<()> {
+    const UNKNOWN: &str = "it is not known whether the ledger has payloads";
+    let status = connection.client.send(&v1::ClusterStatusRequest {}).await;
+    let nodes = status.context(UNKNOWN)?.nodes;
+
+    let stores = || nodes.iter().filter_map(|node| node.payloads.as_ref());
+    ensure!(
+        stores().all(|store| store.last == 0),
+        "the ledger has payloads, such as prompts"
+    );
+
+    // A payload is acknowledged once a majority has it.
+    ensure!(stores().count() > nodes.len() / 2, UNKNOWN);
+    Ok(())
+}
+
+/// Tells the nodes the time, size and content of this backup.
+async fn report_finished(
+    connection: &Connection,
+    record: v1::BackupRecord,
+    content: BackupContent,
+) {
     let request = v1::FinishBackupRequest {
         record: Some(record),
+        content: content.into(),
     };
-    match connection.with_short_timeout().client.send(&request).await {
-        Err(CallError::Refused(refusal)) if refusal.code == tonic::Code::Unimplemented => (),
-        Err(error) => {
-            errln!("warning: `proofline cluster status` will not show this backup: {error}")
-        }
-        Ok(_) => (),
+    if let Err(error) = connection.with_short_timeout().client.send(&request).await {
+        errln!("warning: `proofline cluster status` will not show this backup: {error}");
     }
 }
 

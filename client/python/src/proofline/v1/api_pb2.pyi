@@ -24,6 +24,13 @@ class ApprovalState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     APPROVAL_STATE_WITHDRAWN: _ClassVar[ApprovalState]
     APPROVAL_STATE_USED: _ClassVar[ApprovalState]
 
+class BackupContent(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    BACKUP_CONTENT_UNSPECIFIED: _ClassVar[BackupContent]
+    BACKUP_CONTENT_COMPLETE: _ClassVar[BackupContent]
+    BACKUP_CONTENT_PAYLOADS_DECLINED: _ClassVar[BackupContent]
+    BACKUP_CONTENT_PAYLOADS_MISSING: _ClassVar[BackupContent]
+
 class HealthEffect(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     HEALTH_EFFECT_UNSPECIFIED: _ClassVar[HealthEffect]
@@ -54,6 +61,10 @@ APPROVAL_STATE_DENIED: ApprovalState
 APPROVAL_STATE_EXPIRED: ApprovalState
 APPROVAL_STATE_WITHDRAWN: ApprovalState
 APPROVAL_STATE_USED: ApprovalState
+BACKUP_CONTENT_UNSPECIFIED: BackupContent
+BACKUP_CONTENT_COMPLETE: BackupContent
+BACKUP_CONTENT_PAYLOADS_DECLINED: BackupContent
+BACKUP_CONTENT_PAYLOADS_MISSING: BackupContent
 HEALTH_EFFECT_UNSPECIFIED: HealthEffect
 HEALTH_EFFECT_WARNING: HealthEffect
 HEALTH_EFFECT_DEGRADED: HealthEffect
@@ -383,17 +394,19 @@ class GetFactsResponse(_message.Message):
     def __init__(self, facts: _Optional[bytes] = ...) -> None: ...
 
 class GetRulesRequest(_message.Message):
-    __slots__ = ("activated_index", "collector_id", "known_index")
+    __slots__ = ("activated_index", "collector_id", "known_index", "exceptions_digest")
     ACTIVATED_INDEX_FIELD_NUMBER: _ClassVar[int]
     COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
     KNOWN_INDEX_FIELD_NUMBER: _ClassVar[int]
+    EXCEPTIONS_DIGEST_FIELD_NUMBER: _ClassVar[int]
     activated_index: int
     collector_id: str
     known_index: int
-    def __init__(self, activated_index: _Optional[int] = ..., collector_id: _Optional[str] = ..., known_index: _Optional[int] = ...) -> None: ...
+    exceptions_digest: bytes
+    def __init__(self, activated_index: _Optional[int] = ..., collector_id: _Optional[str] = ..., known_index: _Optional[int] = ..., exceptions_digest: _Optional[bytes] = ...) -> None: ...
 
 class GetRulesResponse(_message.Message):
-    __slots__ = ("rule_set", "rules", "schema", "engine", "activations", "bundle", "entry", "apply_version")
+    __slots__ = ("rule_set", "rules", "schema", "engine", "activations", "bundle", "entry", "apply_version", "exceptions")
     RULE_SET_FIELD_NUMBER: _ClassVar[int]
     RULES_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_FIELD_NUMBER: _ClassVar[int]
@@ -402,6 +415,7 @@ class GetRulesResponse(_message.Message):
     BUNDLE_FIELD_NUMBER: _ClassVar[int]
     ENTRY_FIELD_NUMBER: _ClassVar[int]
     APPLY_VERSION_FIELD_NUMBER: _ClassVar[int]
+    EXCEPTIONS_FIELD_NUMBER: _ClassVar[int]
     rule_set: RuleSetSummary
     rules: str
     schema: str
@@ -410,7 +424,20 @@ class GetRulesResponse(_message.Message):
     bundle: _entry_pb2.RuleBundle
     entry: bytes
     apply_version: int
-    def __init__(self, rule_set: _Optional[_Union[RuleSetSummary, _Mapping]] = ..., rules: _Optional[str] = ..., schema: _Optional[str] = ..., engine: _Optional[str] = ..., activations: _Optional[_Iterable[_Union[RuleSetSummary, _Mapping]]] = ..., bundle: _Optional[_Union[_entry_pb2.RuleBundle, _Mapping]] = ..., entry: _Optional[bytes] = ..., apply_version: _Optional[int] = ...) -> None: ...
+    exceptions: _containers.RepeatedCompositeFieldContainer[TenantExceptions]
+    def __init__(self, rule_set: _Optional[_Union[RuleSetSummary, _Mapping]] = ..., rules: _Optional[str] = ..., schema: _Optional[str] = ..., engine: _Optional[str] = ..., activations: _Optional[_Iterable[_Union[RuleSetSummary, _Mapping]]] = ..., bundle: _Optional[_Union[_entry_pb2.RuleBundle, _Mapping]] = ..., entry: _Optional[bytes] = ..., apply_version: _Optional[int] = ..., exceptions: _Optional[_Iterable[_Union[TenantExceptions, _Mapping]]] = ...) -> None: ...
+
+class TenantExceptions(_message.Message):
+    __slots__ = ("tenant_id", "exceptions", "activated_index", "digest")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    EXCEPTIONS_FIELD_NUMBER: _ClassVar[int]
+    ACTIVATED_INDEX_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    exceptions: str
+    activated_index: int
+    digest: bytes
+    def __init__(self, tenant_id: _Optional[str] = ..., exceptions: _Optional[str] = ..., activated_index: _Optional[int] = ..., digest: _Optional[bytes] = ...) -> None: ...
 
 class RuleSetSummary(_message.Message):
     __slots__ = ("activated_index", "activated_unix_ns", "digest", "simulation_digest", "activated_by")
@@ -606,6 +633,34 @@ class IncidentStep(_message.Message):
     note: str
     def __init__(self, stage: _Optional[_Union[_entry_pb2.IncidentStage, str]] = ..., index: _Optional[int] = ..., at_unix_ns: _Optional[int] = ..., note: _Optional[str] = ...) -> None: ...
 
+class ListPseudonymKeysRequest(_message.Message):
+    __slots__ = ("tenant_id",)
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    def __init__(self, tenant_id: _Optional[str] = ...) -> None: ...
+
+class PseudonymKeyList(_message.Message):
+    __slots__ = ("keys", "used_before_list", "overflowed")
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    USED_BEFORE_LIST_FIELD_NUMBER: _ClassVar[int]
+    OVERFLOWED_FIELD_NUMBER: _ClassVar[int]
+    keys: _containers.RepeatedCompositeFieldContainer[ListedKey]
+    used_before_list: bool
+    overflowed: bool
+    def __init__(self, keys: _Optional[_Iterable[_Union[ListedKey, _Mapping]]] = ..., used_before_list: bool = ..., overflowed: bool = ...) -> None: ...
+
+class ListedKey(_message.Message):
+    __slots__ = ("fingerprint", "index", "collector_id", "retired")
+    FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    RETIRED_FIELD_NUMBER: _ClassVar[int]
+    fingerprint: bytes
+    index: int
+    collector_id: str
+    retired: bool
+    def __init__(self, fingerprint: _Optional[bytes] = ..., index: _Optional[int] = ..., collector_id: _Optional[str] = ..., retired: bool = ...) -> None: ...
+
 class ListHoldsRequest(_message.Message):
     __slots__ = ("tenant_id", "released", "after_id", "page_size")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
@@ -737,7 +792,7 @@ class GetCollectorHeadRequest(_message.Message):
     def __init__(self, collector_id: _Optional[str] = ..., lane: _Optional[int] = ...) -> None: ...
 
 class GetCollectorHeadResponse(_message.Message):
-    __slots__ = ("epoch", "last", "closed", "registration", "payload_bytes_used", "apply_version", "last_committed_unix_ns")
+    __slots__ = ("epoch", "last", "closed", "registration", "payload_bytes_used", "apply_version", "last_committed_unix_ns", "pseudonym_keys", "predates_key_list")
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     LAST_FIELD_NUMBER: _ClassVar[int]
     CLOSED_FIELD_NUMBER: _ClassVar[int]
@@ -745,6 +800,8 @@ class GetCollectorHeadResponse(_message.Message):
     PAYLOAD_BYTES_USED_FIELD_NUMBER: _ClassVar[int]
     APPLY_VERSION_FIELD_NUMBER: _ClassVar[int]
     LAST_COMMITTED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    PSEUDONYM_KEYS_FIELD_NUMBER: _ClassVar[int]
+    PREDATES_KEY_LIST_FIELD_NUMBER: _ClassVar[int]
     epoch: int
     last: LaneHead
     closed: bool
@@ -752,7 +809,9 @@ class GetCollectorHeadResponse(_message.Message):
     payload_bytes_used: int
     apply_version: int
     last_committed_unix_ns: int
-    def __init__(self, epoch: _Optional[int] = ..., last: _Optional[_Union[LaneHead, _Mapping]] = ..., closed: bool = ..., registration: _Optional[_Union[_entry_pb2.RegisterCollector, _Mapping]] = ..., payload_bytes_used: _Optional[int] = ..., apply_version: _Optional[int] = ..., last_committed_unix_ns: _Optional[int] = ...) -> None: ...
+    pseudonym_keys: PseudonymKeyList
+    predates_key_list: bool
+    def __init__(self, epoch: _Optional[int] = ..., last: _Optional[_Union[LaneHead, _Mapping]] = ..., closed: bool = ..., registration: _Optional[_Union[_entry_pb2.RegisterCollector, _Mapping]] = ..., payload_bytes_used: _Optional[int] = ..., apply_version: _Optional[int] = ..., last_committed_unix_ns: _Optional[int] = ..., pseudonym_keys: _Optional[_Union[PseudonymKeyList, _Mapping]] = ..., predates_key_list: bool = ...) -> None: ...
 
 class FindEventsRequest(_message.Message):
     __slots__ = ("collector_id", "events")
@@ -1169,14 +1228,16 @@ class ListCollectorsResponse(_message.Message):
     def __init__(self, collectors: _Optional[_Iterable[_Union[CollectorSummary, _Mapping]]] = ..., next_after: _Optional[str] = ...) -> None: ...
 
 class CollectorSummary(_message.Message):
-    __slots__ = ("registration", "valid_from_index", "revoked_at_index")
+    __slots__ = ("registration", "valid_from_index", "revoked_at_index", "privacy_check")
     REGISTRATION_FIELD_NUMBER: _ClassVar[int]
     VALID_FROM_INDEX_FIELD_NUMBER: _ClassVar[int]
     REVOKED_AT_INDEX_FIELD_NUMBER: _ClassVar[int]
+    PRIVACY_CHECK_FIELD_NUMBER: _ClassVar[int]
     registration: _entry_pb2.RegisterCollector
     valid_from_index: int
     revoked_at_index: int
-    def __init__(self, registration: _Optional[_Union[_entry_pb2.RegisterCollector, _Mapping]] = ..., valid_from_index: _Optional[int] = ..., revoked_at_index: _Optional[int] = ...) -> None: ...
+    privacy_check: bool
+    def __init__(self, registration: _Optional[_Union[_entry_pb2.RegisterCollector, _Mapping]] = ..., valid_from_index: _Optional[int] = ..., revoked_at_index: _Optional[int] = ..., privacy_check: bool = ...) -> None: ...
 
 class ListOperatorsRequest(_message.Message):
     __slots__ = ("after_operator_id", "page_size")
@@ -1277,20 +1338,22 @@ class ClientStatus(_message.Message):
     def __init__(self, spiffe_id: _Optional[str] = ..., roles: _Optional[_Iterable[_Union[_entry_pb2.Role, str]]] = ..., last_call_unix_ns: _Optional[int] = ..., release: _Optional[str] = ..., apply_version_known: _Optional[int] = ..., reads_rules: bool = ..., public_key_sha256: _Optional[bytes] = ..., not_before_unix_s: _Optional[int] = ..., not_after_unix_s: _Optional[int] = ..., renewal_not_after_unix_s: _Optional[int] = ..., renewal_fetched_unix_ns: _Optional[int] = ..., shut_out_unix_s: _Optional[int] = ..., at_risk: bool = ...) -> None: ...
 
 class Redundancy(_message.Message):
-    __slots__ = ("registrars", "responders", "administrators", "ended_logs", "last_backup_unix_ns", "loss_reports")
+    __slots__ = ("registrars", "responders", "administrators", "ended_logs", "last_backup_unix_ns", "loss_reports", "last_backup_content")
     REGISTRARS_FIELD_NUMBER: _ClassVar[int]
     RESPONDERS_FIELD_NUMBER: _ClassVar[int]
     ADMINISTRATORS_FIELD_NUMBER: _ClassVar[int]
     ENDED_LOGS_FIELD_NUMBER: _ClassVar[int]
     LAST_BACKUP_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     LOSS_REPORTS_FIELD_NUMBER: _ClassVar[int]
+    LAST_BACKUP_CONTENT_FIELD_NUMBER: _ClassVar[int]
     registrars: int
     responders: int
     administrators: int
     ended_logs: _containers.RepeatedCompositeFieldContainer[EndedLogCopies]
     last_backup_unix_ns: int
     loss_reports: int
-    def __init__(self, registrars: _Optional[int] = ..., responders: _Optional[int] = ..., administrators: _Optional[int] = ..., ended_logs: _Optional[_Iterable[_Union[EndedLogCopies, _Mapping]]] = ..., last_backup_unix_ns: _Optional[int] = ..., loss_reports: _Optional[int] = ...) -> None: ...
+    last_backup_content: BackupContent
+    def __init__(self, registrars: _Optional[int] = ..., responders: _Optional[int] = ..., administrators: _Optional[int] = ..., ended_logs: _Optional[_Iterable[_Union[EndedLogCopies, _Mapping]]] = ..., last_backup_unix_ns: _Optional[int] = ..., loss_reports: _Optional[int] = ..., last_backup_content: _Optional[_Union[BackupContent, str]] = ...) -> None: ...
 
 class EndedLogCopies(_message.Message):
     __slots__ = ("log", "nodes", "servers", "shared_by")
@@ -1313,7 +1376,7 @@ class LogServer(_message.Message):
     def __init__(self, log: _Optional[int] = ..., client_address: _Optional[str] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("node_id", "name", "peer_address", "client_address", "role", "error", "tree_size", "log_root", "state_digest", "applied_log_index", "checkpoint_size", "clock_offset_ms", "version", "commitment_size", "payloads", "answered_size", "commit", "apply_version_known", "unreached", "ending", "ended_logs", "applied_log_index_exact", "diverged", "moved_logs", "last_backup_unix_ns", "problems", "retention_unix_ns", "unchecked_entries", "backups", "shared_logs")
+    __slots__ = ("node_id", "name", "peer_address", "client_address", "role", "error", "tree_size", "log_root", "state_digest", "applied_log_index", "checkpoint_size", "clock_offset_ms", "version", "commitment_size", "payloads", "answered_size", "commit", "apply_version_known", "unreached", "ending", "ended_logs", "applied_log_index_exact", "diverged", "moved_logs", "last_backup_unix_ns", "problems", "retention_unix_ns", "unchecked_entries", "backups", "shared_logs", "last_backup_content")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     PEER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -1344,6 +1407,7 @@ class NodeStatus(_message.Message):
     UNCHECKED_ENTRIES_FIELD_NUMBER: _ClassVar[int]
     BACKUPS_FIELD_NUMBER: _ClassVar[int]
     SHARED_LOGS_FIELD_NUMBER: _ClassVar[int]
+    LAST_BACKUP_CONTENT_FIELD_NUMBER: _ClassVar[int]
     node_id: int
     name: str
     peer_address: str
@@ -1374,7 +1438,8 @@ class NodeStatus(_message.Message):
     unchecked_entries: int
     backups: _containers.RepeatedCompositeFieldContainer[BackupRecord]
     shared_logs: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, node_id: _Optional[int] = ..., name: _Optional[str] = ..., peer_address: _Optional[str] = ..., client_address: _Optional[str] = ..., role: _Optional[_Union[NodeRole, str]] = ..., error: _Optional[str] = ..., tree_size: _Optional[int] = ..., log_root: _Optional[bytes] = ..., state_digest: _Optional[bytes] = ..., applied_log_index: _Optional[int] = ..., checkpoint_size: _Optional[int] = ..., clock_offset_ms: _Optional[int] = ..., version: _Optional[str] = ..., commitment_size: _Optional[int] = ..., payloads: _Optional[_Union[PayloadProgress, _Mapping]] = ..., answered_size: _Optional[int] = ..., commit: _Optional[str] = ..., apply_version_known: _Optional[int] = ..., unreached: _Optional[_Iterable[_Union[Unreached, _Mapping]]] = ..., ending: _Optional[_Iterable[_Union[EndingCertificate, _Mapping]]] = ..., ended_logs: _Optional[_Iterable[int]] = ..., applied_log_index_exact: bool = ..., diverged: _Optional[_Iterable[_Union[Divergence, _Mapping]]] = ..., moved_logs: _Optional[_Iterable[int]] = ..., last_backup_unix_ns: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[HealthProblem, _Mapping]]] = ..., retention_unix_ns: _Optional[int] = ..., unchecked_entries: _Optional[int] = ..., backups: _Optional[_Iterable[_Union[BackupRecord, _Mapping]]] = ..., shared_logs: _Optional[_Iterable[int]] = ...) -> None: ...
+    last_backup_content: BackupContent
+    def __init__(self, node_id: _Optional[int] = ..., name: _Optional[str] = ..., peer_address: _Optional[str] = ..., client_address: _Optional[str] = ..., role: _Optional[_Union[NodeRole, str]] = ..., error: _Optional[str] = ..., tree_size: _Optional[int] = ..., log_root: _Optional[bytes] = ..., state_digest: _Optional[bytes] = ..., applied_log_index: _Optional[int] = ..., checkpoint_size: _Optional[int] = ..., clock_offset_ms: _Optional[int] = ..., version: _Optional[str] = ..., commitment_size: _Optional[int] = ..., payloads: _Optional[_Union[PayloadProgress, _Mapping]] = ..., answered_size: _Optional[int] = ..., commit: _Optional[str] = ..., apply_version_known: _Optional[int] = ..., unreached: _Optional[_Iterable[_Union[Unreached, _Mapping]]] = ..., ending: _Optional[_Iterable[_Union[EndingCertificate, _Mapping]]] = ..., ended_logs: _Optional[_Iterable[int]] = ..., applied_log_index_exact: bool = ..., diverged: _Optional[_Iterable[_Union[Divergence, _Mapping]]] = ..., moved_logs: _Optional[_Iterable[int]] = ..., last_backup_unix_ns: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[HealthProblem, _Mapping]]] = ..., retention_unix_ns: _Optional[int] = ..., unchecked_entries: _Optional[int] = ..., backups: _Optional[_Iterable[_Union[BackupRecord, _Mapping]]] = ..., shared_logs: _Optional[_Iterable[int]] = ..., last_backup_content: _Optional[_Union[BackupContent, str]] = ...) -> None: ...
 
 class BackupRecord(_message.Message):
     __slots__ = ("backup_id", "size", "address_digest")

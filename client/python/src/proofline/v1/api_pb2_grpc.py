@@ -1707,6 +1707,11 @@ class ControlStub(object):
                 request_serializer=proofline_dot_v1_dot_api__pb2.ListTokenKeysRequest.SerializeToString,
                 response_deserializer=proofline_dot_v1_dot_api__pb2.ListTokenKeysResponse.FromString,
                 _registered_method=True)
+        self.ListPseudonymKeys = channel.unary_unary(
+                '/proofline.v1.Control/ListPseudonymKeys',
+                request_serializer=proofline_dot_v1_dot_api__pb2.ListPseudonymKeysRequest.SerializeToString,
+                response_deserializer=proofline_dot_v1_dot_api__pb2.PseudonymKeyList.FromString,
+                _registered_method=True)
 
 
 class ControlServicer(object):
@@ -1875,6 +1880,13 @@ class ControlServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListPseudonymKeys(self, request, context):
+        """Lists the fingerprints of a tenant's pseudonym keys.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ControlServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -1997,6 +2009,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.ListTokenKeys,
                     request_deserializer=proofline_dot_v1_dot_api__pb2.ListTokenKeysRequest.FromString,
                     response_serializer=proofline_dot_v1_dot_api__pb2.ListTokenKeysResponse.SerializeToString,
+            ),
+            'ListPseudonymKeys': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListPseudonymKeys,
+                    request_deserializer=proofline_dot_v1_dot_api__pb2.ListPseudonymKeysRequest.FromString,
+                    response_serializer=proofline_dot_v1_dot_api__pb2.PseudonymKeyList.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -2648,6 +2665,33 @@ class Control(object):
             '/proofline.v1.Control/ListTokenKeys',
             proofline_dot_v1_dot_api__pb2.ListTokenKeysRequest.SerializeToString,
             proofline_dot_v1_dot_api__pb2.ListTokenKeysResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListPseudonymKeys(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proofline.v1.Control/ListPseudonymKeys',
+            proofline_dot_v1_dot_api__pb2.ListPseudonymKeysRequest.SerializeToString,
+            proofline_dot_v1_dot_api__pb2.PseudonymKeyList.FromString,
             options,
             channel_credentials,
             insecure,

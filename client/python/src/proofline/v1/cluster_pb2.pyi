@@ -82,10 +82,12 @@ class NodeClock(_message.Message):
     def __init__(self, name: _Optional[str] = ..., error: _Optional[str] = ..., step_s: _Optional[int] = ...) -> None: ...
 
 class FinishBackupRequest(_message.Message):
-    __slots__ = ("record",)
+    __slots__ = ("record", "content")
     RECORD_FIELD_NUMBER: _ClassVar[int]
+    CONTENT_FIELD_NUMBER: _ClassVar[int]
     record: _api_pb2.BackupRecord
-    def __init__(self, record: _Optional[_Union[_api_pb2.BackupRecord, _Mapping]] = ...) -> None: ...
+    content: _api_pb2.BackupContent
+    def __init__(self, record: _Optional[_Union[_api_pb2.BackupRecord, _Mapping]] = ..., content: _Optional[_Union[_api_pb2.BackupContent, str]] = ...) -> None: ...
 
 class FinishBackupResponse(_message.Message):
     __slots__ = ()

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eproofline/v1/containment.proto\x12\x0cproofline.v1\"O\n\x06Target\x12&\n\x04kind\x18\x01 \x01(\x0e\x32\x18.proofline.v1.TargetKind\x12\x11\n\ttenant_id\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\"\x9e\x01\n\x07\x43ontain\x12$\n\x06target\x18\x01 \x01(\x0b\x32\x14.proofline.v1.Target\x12/\n\x06\x61\x63tion\x18\x02 \x01(\x0e\x32\x1f.proofline.v1.ContainmentAction\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x13\n\x0bincident_id\x18\x04 \x01(\t\x12\x17\n\x0fwith_identities\x18\x05 \x01(\x08\"F\n\x07Release\x12\x16\n\x0e\x63ontainment_id\x18\x01 \x01(\x04\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x13\n\x0bincident_id\x18\x03 \x01(\t\"\xa9\x02\n\x0b\x43ontainment\x12/\n\x06\x63hange\x18\x01 \x01(\x0e\x32\x1f.proofline.v1.ContainmentChange\x12\x16\n\x0e\x63ontainment_id\x18\x02 \x01(\x04\x12/\n\x06\x61\x63tion\x18\x03 \x01(\x0e\x32\x1f.proofline.v1.ContainmentAction\x12%\n\x07targets\x18\x04 \x03(\x0b\x32\x14.proofline.v1.Target\x12\x13\n\x0b\x63\x61use_index\x18\x05 \x01(\x04\x12\x0e\n\x06reason\x18\x06 \x01(\t\x12\x13\n\x0bincident_id\x18\x07 \x01(\t\x12\x12\n\nincomplete\x18\x08 \x01(\x08\x12+\n\x06in_use\x18\t \x03(\x0b\x32\x1b.proofline.v1.IdentityInUse\"M\n\rIdentityInUse\x12$\n\x06target\x18\x01 \x01(\x0b\x32\x14.proofline.v1.Target\x12\x16\n\x0eother_sessions\x18\x02 \x01(\r*\xdd\x01\n\nTargetKind\x12\x1b\n\x17TARGET_KIND_UNSPECIFIED\x10\x00\x12\x17\n\x13TARGET_KIND_SESSION\x10\x01\x12\x15\n\x11TARGET_KIND_AGENT\x10\x02\x12\x1e\n\x1aTARGET_KIND_AGENT_INSTANCE\x10\x03\x12\x1a\n\x16TARGET_KIND_CREDENTIAL\x10\x04\x12\x16\n\x12TARGET_KIND_SERVER\x10\x05\x12\x16\n\x12TARGET_KIND_TENANT\x10\x06\x12\x16\n\x12TARGET_KIND_PERSON\x10\x07*\xc9\x02\n\x11\x43ontainmentAction\x12\"\n\x1e\x43ONTAINMENT_ACTION_UNSPECIFIED\x10\x00\x12&\n\"CONTAINMENT_ACTION_SUSPEND_SESSION\x10\x01\x12%\n!CONTAINMENT_ACTION_REVOKE_SESSION\x10\x02\x12(\n$CONTAINMENT_ACTION_REVOKE_CREDENTIAL\x10\x03\x12\'\n#CONTAINMENT_ACTION_QUARANTINE_AGENT\x10\x04\x12#\n\x1f\x43ONTAINMENT_ACTION_BLOCK_SERVER\x10\x05\x12\"\n\x1e\x43ONTAINMENT_ACTION_HALT_AGENTS\x10\x06\x12%\n!CONTAINMENT_ACTION_SUSPEND_PERSON\x10\x07*\x97\x01\n\x11\x43ontainmentChange\x12\"\n\x1e\x43ONTAINMENT_CHANGE_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x43ONTAINMENT_CHANGE_BEGAN\x10\x01\x12\x1f\n\x1b\x43ONTAINMENT_CHANGE_EXTENDED\x10\x02\x12\x1f\n\x1b\x43ONTAINMENT_CHANGE_RELEASED\x10\x03\x42<\n\x0cproofline.v1B\x10\x43ontainmentProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eproofline/v1/containment.proto\x12\x0cproofline.v1\"O\n\x06Target\x12&\n\x04kind\x18\x01 \x01(\x0e\x32\x18.proofline.v1.TargetKind\x12\x11\n\ttenant_id\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\"\x9e\x01\n\x07\x43ontain\x12$\n\x06target\x18\x01 \x01(\x0b\x32\x14.proofline.v1.Target\x12/\n\x06\x61\x63tion\x18\x02 \x01(\x0e\x32\x1f.proofline.v1.ContainmentAction\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x13\n\x0bincident_id\x18\x04 \x01(\t\x12\x17\n\x0fwith_identities\x18\x05 \x01(\x08\"Y\n\x07Release\x12\x16\n\x0e\x63ontainment_id\x18\x01 \x01(\x04\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x13\n\x0bincident_id\x18\x03 \x01(\t\x12\x11\n\tends_hold\x18\x04 \x01(\x08\"\xc3\x02\n\x0b\x43ontainment\x12/\n\x06\x63hange\x18\x01 \x01(\x0e\x32\x1f.proofline.v1.ContainmentChange\x12\x16\n\x0e\x63ontainment_id\x18\x02 \x01(\x04\x12/\n\x06\x61\x63tion\x18\x03 \x01(\x0e\x32\x1f.proofline.v1.ContainmentAction\x12%\n\x07targets\x18\x04 \x03(\x0b\x32\x14.proofline.v1.Target\x12\x13\n\x0b\x63\x61use_index\x18\x05 \x01(\x04\x12\x0e\n\x06reason\x18\x06 \x01(\t\x12\x13\n\x0bincident_id\x18\x07 \x01(\t\x12\x12\n\nincomplete\x18\x08 \x01(\x08\x12+\n\x06in_use\x18\t \x03(\x0b\x32\x1b.proofline.v1.IdentityInUse\x12\x18\n\x10released_hold_id\x18\n \x01(\x04\"M\n\rIdentityInUse\x12$\n\x06target\x18\x01 \x01(\x0b\x32\x14.proofline.v1.Target\x12\x16\n\x0eother_sessions\x18\x02 \x01(\r*\xdd\x01\n\nTargetKind\x12\x1b\n\x17TARGET_KIND_UNSPECIFIED\x10\x00\x12\x17\n\x13TARGET_KIND_SESSION\x10\x01\x12\x15\n\x11TARGET_KIND_AGENT\x10\x02\x12\x1e\n\x1aTARGET_KIND_AGENT_INSTANCE\x10\x03\x12\x1a\n\x16TARGET_KIND_CREDENTIAL\x10\x04\x12\x16\n\x12TARGET_KIND_SERVER\x10\x05\x12\x16\n\x12TARGET_KIND_TENANT\x10\x06\x12\x16\n\x12TARGET_KIND_PERSON\x10\x07*\xc9\x02\n\x11\x43ontainmentAction\x12\"\n\x1e\x43ONTAINMENT_ACTION_UNSPECIFIED\x10\x00\x12&\n\"CONTAINMENT_ACTION_SUSPEND_SESSION\x10\x01\x12%\n!CONTAINMENT_ACTION_REVOKE_SESSION\x10\x02\x12(\n$CONTAINMENT_ACTION_REVOKE_CREDENTIAL\x10\x03\x12\'\n#CONTAINMENT_ACTION_QUARANTINE_AGENT\x10\x04\x12#\n\x1f\x43ONTAINMENT_ACTION_BLOCK_SERVER\x10\x05\x12\"\n\x1e\x43ONTAINMENT_ACTION_HALT_AGENTS\x10\x06\x12%\n!CONTAINMENT_ACTION_SUSPEND_PERSON\x10\x07*\x97\x01\n\x11\x43ontainmentChange\x12\"\n\x1e\x43ONTAINMENT_CHANGE_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x43ONTAINMENT_CHANGE_BEGAN\x10\x01\x12\x1f\n\x1b\x43ONTAINMENT_CHANGE_EXTENDED\x10\x02\x12\x1f\n\x1b\x43ONTAINMENT_CHANGE_RELEASED\x10\x03\x42<\n\x0cproofline.v1B\x10\x43ontainmentProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,20 +32,20 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'proofline.v1.containment_pb
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\014proofline.v1B\020ContainmentProtoP\001Z\030proofline/v1;prooflinev1'
-  _globals['_TARGETKIND']._serialized_start=742
-  _globals['_TARGETKIND']._serialized_end=963
-  _globals['_CONTAINMENTACTION']._serialized_start=966
-  _globals['_CONTAINMENTACTION']._serialized_end=1295
-  _globals['_CONTAINMENTCHANGE']._serialized_start=1298
-  _globals['_CONTAINMENTCHANGE']._serialized_end=1449
+  _globals['_TARGETKIND']._serialized_start=787
+  _globals['_TARGETKIND']._serialized_end=1008
+  _globals['_CONTAINMENTACTION']._serialized_start=1011
+  _globals['_CONTAINMENTACTION']._serialized_end=1340
+  _globals['_CONTAINMENTCHANGE']._serialized_start=1343
+  _globals['_CONTAINMENTCHANGE']._serialized_end=1494
   _globals['_TARGET']._serialized_start=48
   _globals['_TARGET']._serialized_end=127
   _globals['_CONTAIN']._serialized_start=130
   _globals['_CONTAIN']._serialized_end=288
   _globals['_RELEASE']._serialized_start=290
-  _globals['_RELEASE']._serialized_end=360
-  _globals['_CONTAINMENT']._serialized_start=363
-  _globals['_CONTAINMENT']._serialized_end=660
-  _globals['_IDENTITYINUSE']._serialized_start=662
-  _globals['_IDENTITYINUSE']._serialized_end=739
+  _globals['_RELEASE']._serialized_end=379
+  _globals['_CONTAINMENT']._serialized_start=382
+  _globals['_CONTAINMENT']._serialized_end=705
+  _globals['_IDENTITYINUSE']._serialized_start=707
+  _globals['_IDENTITYINUSE']._serialized_end=784
 # @@protoc_insertion_point(module_scope)

@@ -80,17 +80,19 @@ class Contain(_message.Message):
     def __init__(self, target: _Optional[_Union[Target, _Mapping]] = ..., action: _Optional[_Union[ContainmentAction, str]] = ..., reason: _Optional[str] = ..., incident_id: _Optional[str] = ..., with_identities: bool = ...) -> None: ...
 
 class Release(_message.Message):
-    __slots__ = ("containment_id", "reason", "incident_id")
+    __slots__ = ("containment_id", "reason", "incident_id", "ends_hold")
     CONTAINMENT_ID_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     INCIDENT_ID_FIELD_NUMBER: _ClassVar[int]
+    ENDS_HOLD_FIELD_NUMBER: _ClassVar[int]
     containment_id: int
     reason: str
     incident_id: str
-    def __init__(self, containment_id: _Optional[int] = ..., reason: _Optional[str] = ..., incident_id: _Optional[str] = ...) -> None: ...
+    ends_hold: bool
+    def __init__(self, containment_id: _Optional[int] = ..., reason: _Optional[str] = ..., incident_id: _Optional[str] = ..., ends_hold: bool = ...) -> None: ...
 
 class Containment(_message.Message):
-    __slots__ = ("change", "containment_id", "action", "targets", "cause_index", "reason", "incident_id", "incomplete", "in_use")
+    __slots__ = ("change", "containment_id", "action", "targets", "cause_index", "reason", "incident_id", "incomplete", "in_use", "released_hold_id")
     CHANGE_FIELD_NUMBER: _ClassVar[int]
     CONTAINMENT_ID_FIELD_NUMBER: _ClassVar[int]
     ACTION_FIELD_NUMBER: _ClassVar[int]
@@ -100,6 +102,7 @@ class Containment(_message.Message):
     INCIDENT_ID_FIELD_NUMBER: _ClassVar[int]
     INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
     IN_USE_FIELD_NUMBER: _ClassVar[int]
+    RELEASED_HOLD_ID_FIELD_NUMBER: _ClassVar[int]
     change: ContainmentChange
     containment_id: int
     action: ContainmentAction
@@ -109,7 +112,8 @@ class Containment(_message.Message):
     incident_id: str
     incomplete: bool
     in_use: _containers.RepeatedCompositeFieldContainer[IdentityInUse]
-    def __init__(self, change: _Optional[_Union[ContainmentChange, str]] = ..., containment_id: _Optional[int] = ..., action: _Optional[_Union[ContainmentAction, str]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., cause_index: _Optional[int] = ..., reason: _Optional[str] = ..., incident_id: _Optional[str] = ..., incomplete: bool = ..., in_use: _Optional[_Iterable[_Union[IdentityInUse, _Mapping]]] = ...) -> None: ...
+    released_hold_id: int
+    def __init__(self, change: _Optional[_Union[ContainmentChange, str]] = ..., containment_id: _Optional[int] = ..., action: _Optional[_Union[ContainmentAction, str]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., cause_index: _Optional[int] = ..., reason: _Optional[str] = ..., incident_id: _Optional[str] = ..., incomplete: bool = ..., in_use: _Optional[_Iterable[_Union[IdentityInUse, _Mapping]]] = ..., released_hold_id: _Optional[int] = ...) -> None: ...
 
 class IdentityInUse(_message.Message):
     __slots__ = ("target", "other_sessions")

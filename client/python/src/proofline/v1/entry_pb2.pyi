@@ -101,6 +101,7 @@ class RejectionReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REJECTION_REASON_DUPLICATE: _ClassVar[RejectionReason]
     REJECTION_REASON_STALE_MEMORY: _ClassVar[RejectionReason]
     REJECTION_REASON_ID_REUSED: _ClassVar[RejectionReason]
+    REJECTION_REASON_PRIVATE_DATA: _ClassVar[RejectionReason]
 
 class TokenAlgorithm(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -203,6 +204,7 @@ REJECTION_REASON_HISTORY_OUT_OF_SCOPE: RejectionReason
 REJECTION_REASON_DUPLICATE: RejectionReason
 REJECTION_REASON_STALE_MEMORY: RejectionReason
 REJECTION_REASON_ID_REUSED: RejectionReason
+REJECTION_REASON_PRIVATE_DATA: RejectionReason
 TOKEN_ALGORITHM_UNSPECIFIED: TokenAlgorithm
 TOKEN_ALGORITHM_ES256: TokenAlgorithm
 TOKEN_ALGORITHM_RS256: TokenAlgorithm
@@ -241,7 +243,7 @@ class Entry(_message.Message):
     def __init__(self, core: _Optional[bytes] = ..., session_root: _Optional[bytes] = ...) -> None: ...
 
 class EntryCore(_message.Message):
-    __slots__ = ("index", "committed_unix_ns", "session", "decision", "tenant_id", "event", "genesis", "command", "rejection", "equivocation", "lane_opened", "lane_closed", "containment", "outlet_delivery", "state_commitment", "access_recorded", "erasure_deferred", "log_ended", "inherited_collector", "inherited_passkey")
+    __slots__ = ("index", "committed_unix_ns", "session", "decision", "tenant_id", "event", "genesis", "command", "rejection", "equivocation", "lane_opened", "lane_closed", "containment", "outlet_delivery", "state_commitment", "access_recorded", "erasure_deferred", "log_ended", "inherited_collector", "inherited_passkey", "erasure_carried_out")
     INDEX_FIELD_NUMBER: _ClassVar[int]
     COMMITTED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
@@ -262,6 +264,7 @@ class EntryCore(_message.Message):
     LOG_ENDED_FIELD_NUMBER: _ClassVar[int]
     INHERITED_COLLECTOR_FIELD_NUMBER: _ClassVar[int]
     INHERITED_PASSKEY_FIELD_NUMBER: _ClassVar[int]
+    ERASURE_CARRIED_OUT_FIELD_NUMBER: _ClassVar[int]
     index: int
     committed_unix_ns: int
     session: SessionPosition
@@ -282,7 +285,8 @@ class EntryCore(_message.Message):
     log_ended: LogEnded
     inherited_collector: RegisterCollector
     inherited_passkey: _passkey_pb2.RegisterPasskey
-    def __init__(self, index: _Optional[int] = ..., committed_unix_ns: _Optional[int] = ..., session: _Optional[_Union[SessionPosition, _Mapping]] = ..., decision: _Optional[_Union[Decision, _Mapping]] = ..., tenant_id: _Optional[str] = ..., event: _Optional[_Union[RecordedEvent, _Mapping]] = ..., genesis: _Optional[_Union[Genesis, _Mapping]] = ..., command: _Optional[_Union[SignedCommand, _Mapping]] = ..., rejection: _Optional[_Union[Rejection, _Mapping]] = ..., equivocation: _Optional[_Union[Equivocation, _Mapping]] = ..., lane_opened: _Optional[_Union[LaneOpened, _Mapping]] = ..., lane_closed: _Optional[_Union[LaneClosed, _Mapping]] = ..., containment: _Optional[_Union[_containment_pb2.Containment, _Mapping]] = ..., outlet_delivery: _Optional[_Union[_outlet_pb2.OutletDelivery, _Mapping]] = ..., state_commitment: _Optional[_Union[StateCommitment, _Mapping]] = ..., access_recorded: _Optional[_Union[AccessRecorded, _Mapping]] = ..., erasure_deferred: _Optional[_Union[ErasureDeferred, _Mapping]] = ..., log_ended: _Optional[_Union[LogEnded, _Mapping]] = ..., inherited_collector: _Optional[_Union[RegisterCollector, _Mapping]] = ..., inherited_passkey: _Optional[_Union[_passkey_pb2.RegisterPasskey, _Mapping]] = ...) -> None: ...
+    erasure_carried_out: ErasureCarriedOut
+    def __init__(self, index: _Optional[int] = ..., committed_unix_ns: _Optional[int] = ..., session: _Optional[_Union[SessionPosition, _Mapping]] = ..., decision: _Optional[_Union[Decision, _Mapping]] = ..., tenant_id: _Optional[str] = ..., event: _Optional[_Union[RecordedEvent, _Mapping]] = ..., genesis: _Optional[_Union[Genesis, _Mapping]] = ..., command: _Optional[_Union[SignedCommand, _Mapping]] = ..., rejection: _Optional[_Union[Rejection, _Mapping]] = ..., equivocation: _Optional[_Union[Equivocation, _Mapping]] = ..., lane_opened: _Optional[_Union[LaneOpened, _Mapping]] = ..., lane_closed: _Optional[_Union[LaneClosed, _Mapping]] = ..., containment: _Optional[_Union[_containment_pb2.Containment, _Mapping]] = ..., outlet_delivery: _Optional[_Union[_outlet_pb2.OutletDelivery, _Mapping]] = ..., state_commitment: _Optional[_Union[StateCommitment, _Mapping]] = ..., access_recorded: _Optional[_Union[AccessRecorded, _Mapping]] = ..., erasure_deferred: _Optional[_Union[ErasureDeferred, _Mapping]] = ..., log_ended: _Optional[_Union[LogEnded, _Mapping]] = ..., inherited_collector: _Optional[_Union[RegisterCollector, _Mapping]] = ..., inherited_passkey: _Optional[_Union[_passkey_pb2.RegisterPasskey, _Mapping]] = ..., erasure_carried_out: _Optional[_Union[ErasureCarriedOut, _Mapping]] = ...) -> None: ...
 
 class LogEnded(_message.Message):
     __slots__ = ("successor_origin", "log_public_key", "order_index", "misdated")
@@ -434,6 +438,14 @@ class ErasureDeferred(_message.Message):
     hold_id: int
     def __init__(self, command: _Optional[_Union[SignedCommand, _Mapping]] = ..., hold_id: _Optional[int] = ...) -> None: ...
 
+class ErasureCarriedOut(_message.Message):
+    __slots__ = ("order_index", "hold_id")
+    ORDER_INDEX_FIELD_NUMBER: _ClassVar[int]
+    HOLD_ID_FIELD_NUMBER: _ClassVar[int]
+    order_index: int
+    hold_id: int
+    def __init__(self, order_index: _Optional[int] = ..., hold_id: _Optional[int] = ...) -> None: ...
+
 class AccessRecorded(_message.Message):
     __slots__ = ("kind", "reader", "question", "purpose", "node_id", "public_key", "signature")
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -507,7 +519,7 @@ class BatchPosition(_message.Message):
     def __init__(self, collector_id: _Optional[str] = ..., lane: _Optional[int] = ..., epoch: _Optional[int] = ..., sequence: _Optional[int] = ..., offset: _Optional[int] = ..., count: _Optional[int] = ...) -> None: ...
 
 class Decision(_message.Message):
-    __slots__ = ("verdict", "findings", "facts_digest", "rule_set_digest", "action_digest", "same_call_as", "purpose_id", "credential_id", "token", "relations")
+    __slots__ = ("verdict", "findings", "facts_digest", "rule_set_digest", "action_digest", "same_call_as", "purpose_id", "credential_id", "token", "relations", "exceptions_digest")
     VERDICT_FIELD_NUMBER: _ClassVar[int]
     FINDINGS_FIELD_NUMBER: _ClassVar[int]
     FACTS_DIGEST_FIELD_NUMBER: _ClassVar[int]
@@ -518,6 +530,7 @@ class Decision(_message.Message):
     CREDENTIAL_ID_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     RELATIONS_FIELD_NUMBER: _ClassVar[int]
+    EXCEPTIONS_DIGEST_FIELD_NUMBER: _ClassVar[int]
     verdict: _event_pb2.Verdict
     findings: _containers.RepeatedCompositeFieldContainer[Finding]
     facts_digest: bytes
@@ -528,7 +541,8 @@ class Decision(_message.Message):
     credential_id: str
     token: TokenGrant
     relations: Relations
-    def __init__(self, verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., findings: _Optional[_Iterable[_Union[Finding, _Mapping]]] = ..., facts_digest: _Optional[bytes] = ..., rule_set_digest: _Optional[bytes] = ..., action_digest: _Optional[bytes] = ..., same_call_as: _Optional[int] = ..., purpose_id: _Optional[str] = ..., credential_id: _Optional[str] = ..., token: _Optional[_Union[TokenGrant, _Mapping]] = ..., relations: _Optional[_Union[Relations, _Mapping]] = ...) -> None: ...
+    exceptions_digest: bytes
+    def __init__(self, verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., findings: _Optional[_Iterable[_Union[Finding, _Mapping]]] = ..., facts_digest: _Optional[bytes] = ..., rule_set_digest: _Optional[bytes] = ..., action_digest: _Optional[bytes] = ..., same_call_as: _Optional[int] = ..., purpose_id: _Optional[str] = ..., credential_id: _Optional[str] = ..., token: _Optional[_Union[TokenGrant, _Mapping]] = ..., relations: _Optional[_Union[Relations, _Mapping]] = ..., exceptions_digest: _Optional[bytes] = ...) -> None: ...
 
 class Relations(_message.Message):
     __slots__ = ("new_identity", "spawned_by", "call_index", "result", "approval_index", "by_scope", "exceeded", "exceeded_purpose_id", "writer_index", "writer_session_id", "lifts_hold")
@@ -671,18 +685,20 @@ class LaneOpened(_message.Message):
     def __init__(self, request: _Optional[_Union[SignedOpenLane, _Mapping]] = ..., epoch: _Optional[int] = ...) -> None: ...
 
 class SignedOpenLane(_message.Message):
-    __slots__ = ("public_key", "collector_id", "lane", "nonce", "signature")
+    __slots__ = ("public_key", "collector_id", "lane", "nonce", "signature", "pseudonym_key")
     PUBLIC_KEY_FIELD_NUMBER: _ClassVar[int]
     COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
     LANE_FIELD_NUMBER: _ClassVar[int]
     NONCE_FIELD_NUMBER: _ClassVar[int]
     SIGNATURE_FIELD_NUMBER: _ClassVar[int]
+    PSEUDONYM_KEY_FIELD_NUMBER: _ClassVar[int]
     public_key: bytes
     collector_id: str
     lane: int
     nonce: bytes
     signature: bytes
-    def __init__(self, public_key: _Optional[bytes] = ..., collector_id: _Optional[str] = ..., lane: _Optional[int] = ..., nonce: _Optional[bytes] = ..., signature: _Optional[bytes] = ...) -> None: ...
+    pseudonym_key: bytes
+    def __init__(self, public_key: _Optional[bytes] = ..., collector_id: _Optional[str] = ..., lane: _Optional[int] = ..., nonce: _Optional[bytes] = ..., signature: _Optional[bytes] = ..., pseudonym_key: _Optional[bytes] = ...) -> None: ...
 
 class LaneClosed(_message.Message):
     __slots__ = ("at",)
@@ -759,7 +775,7 @@ class CommandSignature(_message.Message):
     def __init__(self, operator_id: _Optional[str] = ..., public_key: _Optional[bytes] = ..., signature: _Optional[bytes] = ..., passkey: _Optional[_Union[_passkey_pb2.PasskeyAssertion, _Mapping]] = ...) -> None: ...
 
 class Command(_message.Message):
-    __slots__ = ("register_collector", "revoke_collector", "register_agent", "revoke_agent", "register_operator", "revoke_operator", "grant_role", "revoke_role", "register_node", "retire_node", "seal_session", "contain", "release", "register_outlet", "remove_outlet", "resume_outlet", "verify_outlet", "register_passkey", "revoke_passkey", "activate_rules", "declare_purpose", "resolve_approval", "withdraw_approval", "pin_tool", "stage_rules", "register_server", "change_agent_state", "open_incident", "advance_incident", "place_hold", "release_hold", "sign_off_review", "register_token_key", "revoke_token_key", "erase_subject", "set_retention", "erase_payloads", "raise_apply_version", "end_log", "confirm_recovery")
+    __slots__ = ("register_collector", "revoke_collector", "register_agent", "revoke_agent", "register_operator", "revoke_operator", "grant_role", "revoke_role", "register_node", "retire_node", "seal_session", "contain", "release", "register_outlet", "remove_outlet", "resume_outlet", "verify_outlet", "register_passkey", "revoke_passkey", "activate_rules", "declare_purpose", "resolve_approval", "withdraw_approval", "pin_tool", "stage_rules", "activate_exceptions", "register_server", "change_agent_state", "open_incident", "advance_incident", "place_hold", "release_hold", "sign_off_review", "register_token_key", "revoke_token_key", "change_pseudonym_keys", "set_privacy_check", "erase_subject", "set_retention", "erase_payloads", "withdraw_erasure", "raise_apply_version", "end_log", "confirm_recovery")
     REGISTER_COLLECTOR_FIELD_NUMBER: _ClassVar[int]
     REVOKE_COLLECTOR_FIELD_NUMBER: _ClassVar[int]
     REGISTER_AGENT_FIELD_NUMBER: _ClassVar[int]
@@ -785,6 +801,7 @@ class Command(_message.Message):
     WITHDRAW_APPROVAL_FIELD_NUMBER: _ClassVar[int]
     PIN_TOOL_FIELD_NUMBER: _ClassVar[int]
     STAGE_RULES_FIELD_NUMBER: _ClassVar[int]
+    ACTIVATE_EXCEPTIONS_FIELD_NUMBER: _ClassVar[int]
     REGISTER_SERVER_FIELD_NUMBER: _ClassVar[int]
     CHANGE_AGENT_STATE_FIELD_NUMBER: _ClassVar[int]
     OPEN_INCIDENT_FIELD_NUMBER: _ClassVar[int]
@@ -794,9 +811,12 @@ class Command(_message.Message):
     SIGN_OFF_REVIEW_FIELD_NUMBER: _ClassVar[int]
     REGISTER_TOKEN_KEY_FIELD_NUMBER: _ClassVar[int]
     REVOKE_TOKEN_KEY_FIELD_NUMBER: _ClassVar[int]
+    CHANGE_PSEUDONYM_KEYS_FIELD_NUMBER: _ClassVar[int]
+    SET_PRIVACY_CHECK_FIELD_NUMBER: _ClassVar[int]
     ERASE_SUBJECT_FIELD_NUMBER: _ClassVar[int]
     SET_RETENTION_FIELD_NUMBER: _ClassVar[int]
     ERASE_PAYLOADS_FIELD_NUMBER: _ClassVar[int]
+    WITHDRAW_ERASURE_FIELD_NUMBER: _ClassVar[int]
     RAISE_APPLY_VERSION_FIELD_NUMBER: _ClassVar[int]
     END_LOG_FIELD_NUMBER: _ClassVar[int]
     CONFIRM_RECOVERY_FIELD_NUMBER: _ClassVar[int]
@@ -825,6 +845,7 @@ class Command(_message.Message):
     withdraw_approval: WithdrawApproval
     pin_tool: PinTool
     stage_rules: StageRules
+    activate_exceptions: ActivateExceptions
     register_server: RegisterServer
     change_agent_state: ChangeAgentState
     open_incident: OpenIncident
@@ -834,13 +855,16 @@ class Command(_message.Message):
     sign_off_review: SignOffReview
     register_token_key: RegisterTokenKey
     revoke_token_key: RevokeTokenKey
+    change_pseudonym_keys: ChangePseudonymKeys
+    set_privacy_check: SetPrivacyCheck
     erase_subject: _payload_pb2.EraseSubject
     set_retention: _payload_pb2.SetRetention
     erase_payloads: _payload_pb2.ErasePayloads
+    withdraw_erasure: _payload_pb2.WithdrawErasure
     raise_apply_version: RaiseApplyVersion
     end_log: EndLog
     confirm_recovery: ConfirmRecovery
-    def __init__(self, register_collector: _Optional[_Union[RegisterCollector, _Mapping]] = ..., revoke_collector: _Optional[_Union[RevokeCollector, _Mapping]] = ..., register_agent: _Optional[_Union[RegisterAgent, _Mapping]] = ..., revoke_agent: _Optional[_Union[RevokeAgent, _Mapping]] = ..., register_operator: _Optional[_Union[RegisterOperator, _Mapping]] = ..., revoke_operator: _Optional[_Union[RevokeOperator, _Mapping]] = ..., grant_role: _Optional[_Union[GrantRole, _Mapping]] = ..., revoke_role: _Optional[_Union[RevokeRole, _Mapping]] = ..., register_node: _Optional[_Union[RegisterNode, _Mapping]] = ..., retire_node: _Optional[_Union[RetireNode, _Mapping]] = ..., seal_session: _Optional[_Union[SealSession, _Mapping]] = ..., contain: _Optional[_Union[_containment_pb2.Contain, _Mapping]] = ..., release: _Optional[_Union[_containment_pb2.Release, _Mapping]] = ..., register_outlet: _Optional[_Union[_outlet_pb2.RegisterOutlet, _Mapping]] = ..., remove_outlet: _Optional[_Union[_outlet_pb2.RemoveOutlet, _Mapping]] = ..., resume_outlet: _Optional[_Union[_outlet_pb2.ResumeOutlet, _Mapping]] = ..., verify_outlet: _Optional[_Union[_outlet_pb2.VerifyOutlet, _Mapping]] = ..., register_passkey: _Optional[_Union[_passkey_pb2.RegisterPasskey, _Mapping]] = ..., revoke_passkey: _Optional[_Union[_passkey_pb2.RevokePasskey, _Mapping]] = ..., activate_rules: _Optional[_Union[ActivateRules, _Mapping]] = ..., declare_purpose: _Optional[_Union[DeclarePurpose, _Mapping]] = ..., resolve_approval: _Optional[_Union[ResolveApproval, _Mapping]] = ..., withdraw_approval: _Optional[_Union[WithdrawApproval, _Mapping]] = ..., pin_tool: _Optional[_Union[PinTool, _Mapping]] = ..., stage_rules: _Optional[_Union[StageRules, _Mapping]] = ..., register_server: _Optional[_Union[RegisterServer, _Mapping]] = ..., change_agent_state: _Optional[_Union[ChangeAgentState, _Mapping]] = ..., open_incident: _Optional[_Union[OpenIncident, _Mapping]] = ..., advance_incident: _Optional[_Union[AdvanceIncident, _Mapping]] = ..., place_hold: _Optional[_Union[PlaceHold, _Mapping]] = ..., release_hold: _Optional[_Union[ReleaseHold, _Mapping]] = ..., sign_off_review: _Optional[_Union[SignOffReview, _Mapping]] = ..., register_token_key: _Optional[_Union[RegisterTokenKey, _Mapping]] = ..., revoke_token_key: _Optional[_Union[RevokeTokenKey, _Mapping]] = ..., erase_subject: _Optional[_Union[_payload_pb2.EraseSubject, _Mapping]] = ..., set_retention: _Optional[_Union[_payload_pb2.SetRetention, _Mapping]] = ..., erase_payloads: _Optional[_Union[_payload_pb2.ErasePayloads, _Mapping]] = ..., raise_apply_version: _Optional[_Union[RaiseApplyVersion, _Mapping]] = ..., end_log: _Optional[_Union[EndLog, _Mapping]] = ..., confirm_recovery: _Optional[_Union[ConfirmRecovery, _Mapping]] = ...) -> None: ...
+    def __init__(self, register_collector: _Optional[_Union[RegisterCollector, _Mapping]] = ..., revoke_collector: _Optional[_Union[RevokeCollector, _Mapping]] = ..., register_agent: _Optional[_Union[RegisterAgent, _Mapping]] = ..., revoke_agent: _Optional[_Union[RevokeAgent, _Mapping]] = ..., register_operator: _Optional[_Union[RegisterOperator, _Mapping]] = ..., revoke_operator: _Optional[_Union[RevokeOperator, _Mapping]] = ..., grant_role: _Optional[_Union[GrantRole, _Mapping]] = ..., revoke_role: _Optional[_Union[RevokeRole, _Mapping]] = ..., register_node: _Optional[_Union[RegisterNode, _Mapping]] = ..., retire_node: _Optional[_Union[RetireNode, _Mapping]] = ..., seal_session: _Optional[_Union[SealSession, _Mapping]] = ..., contain: _Optional[_Union[_containment_pb2.Contain, _Mapping]] = ..., release: _Optional[_Union[_containment_pb2.Release, _Mapping]] = ..., register_outlet: _Optional[_Union[_outlet_pb2.RegisterOutlet, _Mapping]] = ..., remove_outlet: _Optional[_Union[_outlet_pb2.RemoveOutlet, _Mapping]] = ..., resume_outlet: _Optional[_Union[_outlet_pb2.ResumeOutlet, _Mapping]] = ..., verify_outlet: _Optional[_Union[_outlet_pb2.VerifyOutlet, _Mapping]] = ..., register_passkey: _Optional[_Union[_passkey_pb2.RegisterPasskey, _Mapping]] = ..., revoke_passkey: _Optional[_Union[_passkey_pb2.RevokePasskey, _Mapping]] = ..., activate_rules: _Optional[_Union[ActivateRules, _Mapping]] = ..., declare_purpose: _Optional[_Union[DeclarePurpose, _Mapping]] = ..., resolve_approval: _Optional[_Union[ResolveApproval, _Mapping]] = ..., withdraw_approval: _Optional[_Union[WithdrawApproval, _Mapping]] = ..., pin_tool: _Optional[_Union[PinTool, _Mapping]] = ..., stage_rules: _Optional[_Union[StageRules, _Mapping]] = ..., activate_exceptions: _Optional[_Union[ActivateExceptions, _Mapping]] = ..., register_server: _Optional[_Union[RegisterServer, _Mapping]] = ..., change_agent_state: _Optional[_Union[ChangeAgentState, _Mapping]] = ..., open_incident: _Optional[_Union[OpenIncident, _Mapping]] = ..., advance_incident: _Optional[_Union[AdvanceIncident, _Mapping]] = ..., place_hold: _Optional[_Union[PlaceHold, _Mapping]] = ..., release_hold: _Optional[_Union[ReleaseHold, _Mapping]] = ..., sign_off_review: _Optional[_Union[SignOffReview, _Mapping]] = ..., register_token_key: _Optional[_Union[RegisterTokenKey, _Mapping]] = ..., revoke_token_key: _Optional[_Union[RevokeTokenKey, _Mapping]] = ..., change_pseudonym_keys: _Optional[_Union[ChangePseudonymKeys, _Mapping]] = ..., set_privacy_check: _Optional[_Union[SetPrivacyCheck, _Mapping]] = ..., erase_subject: _Optional[_Union[_payload_pb2.EraseSubject, _Mapping]] = ..., set_retention: _Optional[_Union[_payload_pb2.SetRetention, _Mapping]] = ..., erase_payloads: _Optional[_Union[_payload_pb2.ErasePayloads, _Mapping]] = ..., withdraw_erasure: _Optional[_Union[_payload_pb2.WithdrawErasure, _Mapping]] = ..., raise_apply_version: _Optional[_Union[RaiseApplyVersion, _Mapping]] = ..., end_log: _Optional[_Union[EndLog, _Mapping]] = ..., confirm_recovery: _Optional[_Union[ConfirmRecovery, _Mapping]] = ...) -> None: ...
 
 class RaiseApplyVersion(_message.Message):
     __slots__ = ("to", "reason")
@@ -873,6 +897,30 @@ class RegisterCollector(_message.Message):
     payload_bytes_per_hour: int
     no_history: bool
     def __init__(self, collector_id: _Optional[str] = ..., public_key: _Optional[bytes] = ..., spiffe_id: _Optional[str] = ..., tenant_id: _Optional[str] = ..., agents: _Optional[_Iterable[str]] = ..., vantages: _Optional[_Iterable[_Union[_event_pb2.Vantage, str]]] = ..., events_per_hour: _Optional[int] = ..., sessions_per_hour: _Optional[int] = ..., payload_bytes_per_hour: _Optional[int] = ..., no_history: bool = ...) -> None: ...
+
+class SetPrivacyCheck(_message.Message):
+    __slots__ = ("tenant_id", "collector_id", "enabled", "reason")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    ENABLED_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    collector_id: str
+    enabled: bool
+    reason: str
+    def __init__(self, tenant_id: _Optional[str] = ..., collector_id: _Optional[str] = ..., enabled: bool = ..., reason: _Optional[str] = ...) -> None: ...
+
+class ChangePseudonymKeys(_message.Message):
+    __slots__ = ("tenant_id", "add", "retire", "reason")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    ADD_FIELD_NUMBER: _ClassVar[int]
+    RETIRE_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    add: _containers.RepeatedScalarFieldContainer[bytes]
+    retire: _containers.RepeatedScalarFieldContainer[bytes]
+    reason: str
+    def __init__(self, tenant_id: _Optional[str] = ..., add: _Optional[_Iterable[bytes]] = ..., retire: _Optional[_Iterable[bytes]] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class RevokeCollector(_message.Message):
     __slots__ = ("collector_id", "reason")
@@ -1007,6 +1055,20 @@ class ActivateRules(_message.Message):
     reason: str
     bundle: RuleBundle
     def __init__(self, rules: _Optional[str] = ..., engine: _Optional[str] = ..., simulation_digest: _Optional[bytes] = ..., denies_everything: bool = ..., reason: _Optional[str] = ..., bundle: _Optional[_Union[RuleBundle, _Mapping]] = ...) -> None: ...
+
+class ActivateExceptions(_message.Message):
+    __slots__ = ("tenant_id", "exceptions", "simulation_digest", "reason", "bundle")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    EXCEPTIONS_FIELD_NUMBER: _ClassVar[int]
+    SIMULATION_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    BUNDLE_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    exceptions: str
+    simulation_digest: bytes
+    reason: str
+    bundle: RuleBundle
+    def __init__(self, tenant_id: _Optional[str] = ..., exceptions: _Optional[str] = ..., simulation_digest: _Optional[bytes] = ..., reason: _Optional[str] = ..., bundle: _Optional[_Union[RuleBundle, _Mapping]] = ...) -> None: ...
 
 class RuleBundle(_message.Message):
     __slots__ = ("files", "part_indexes", "deflated")

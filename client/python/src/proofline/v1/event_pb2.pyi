@@ -329,7 +329,7 @@ REQUEST_KIND_REUSABLE_CALL: RequestKind
 REQUEST_KIND_FAIL_OPEN_CALL: RequestKind
 
 class Event(_message.Message):
-    __slots__ = ("event_id", "tenant_id", "observed_unix_ns", "vantage", "session", "attribution", "correlation", "payloads", "history", "provenance", "deduplicate", "can_confirm", "self_test", "collector_memory", "token_request", "request", "unasked", "run_started", "run_ended", "intent_declared", "model_call", "action_intent", "action_outcome", "data_access", "mcp_connected", "sub_agent_spawned", "handed_off", "credential_issued", "credential_used", "credential_revoked", "policy_decision", "approval_requested", "approval_resolved", "step_up_cleared", "memory_access", "tool_defined", "agent_seen", "identity_linked", "heartbeat", "annotation", "loss_report")
+    __slots__ = ("event_id", "tenant_id", "observed_unix_ns", "vantage", "session", "attribution", "correlation", "payloads", "history", "provenance", "deduplicate", "can_confirm", "self_test", "collector_memory", "token_request", "request", "unasked", "filtered", "run_started", "run_ended", "intent_declared", "model_call", "action_intent", "action_outcome", "data_access", "mcp_connected", "sub_agent_spawned", "handed_off", "credential_issued", "credential_used", "credential_revoked", "policy_decision", "approval_requested", "approval_resolved", "step_up_cleared", "memory_access", "tool_defined", "agent_seen", "identity_linked", "heartbeat", "annotation", "loss_report")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     OBSERVED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
@@ -347,6 +347,7 @@ class Event(_message.Message):
     TOKEN_REQUEST_FIELD_NUMBER: _ClassVar[int]
     REQUEST_FIELD_NUMBER: _ClassVar[int]
     UNASKED_FIELD_NUMBER: _ClassVar[int]
+    FILTERED_FIELD_NUMBER: _ClassVar[int]
     RUN_STARTED_FIELD_NUMBER: _ClassVar[int]
     RUN_ENDED_FIELD_NUMBER: _ClassVar[int]
     INTENT_DECLARED_FIELD_NUMBER: _ClassVar[int]
@@ -388,6 +389,7 @@ class Event(_message.Message):
     token_request: TokenRequest
     request: CallerRequest
     unasked: bool
+    filtered: FilterMark
     run_started: RunStarted
     run_ended: RunEnded
     intent_declared: IntentDeclared
@@ -412,7 +414,13 @@ class Event(_message.Message):
     heartbeat: Heartbeat
     annotation: Annotation
     loss_report: LossReport
-    def __init__(self, event_id: _Optional[bytes] = ..., tenant_id: _Optional[str] = ..., observed_unix_ns: _Optional[int] = ..., vantage: _Optional[_Union[Vantage, str]] = ..., session: _Optional[_Union[SessionRef, _Mapping]] = ..., attribution: _Optional[_Union[Attribution, _Mapping]] = ..., correlation: _Optional[_Union[Correlation, _Mapping]] = ..., payloads: _Optional[_Iterable[_Union[Commitment, _Mapping]]] = ..., history: bool = ..., provenance: _Optional[_Union[Provenance, _Mapping]] = ..., deduplicate: bool = ..., can_confirm: bool = ..., self_test: bool = ..., collector_memory: _Optional[_Union[CollectorMemory, _Mapping]] = ..., token_request: _Optional[_Union[TokenRequest, _Mapping]] = ..., request: _Optional[_Union[CallerRequest, _Mapping]] = ..., unasked: bool = ..., run_started: _Optional[_Union[RunStarted, _Mapping]] = ..., run_ended: _Optional[_Union[RunEnded, _Mapping]] = ..., intent_declared: _Optional[_Union[IntentDeclared, _Mapping]] = ..., model_call: _Optional[_Union[ModelCall, _Mapping]] = ..., action_intent: _Optional[_Union[ActionIntent, _Mapping]] = ..., action_outcome: _Optional[_Union[ActionOutcome, _Mapping]] = ..., data_access: _Optional[_Union[DataAccess, _Mapping]] = ..., mcp_connected: _Optional[_Union[McpConnected, _Mapping]] = ..., sub_agent_spawned: _Optional[_Union[SubAgentSpawned, _Mapping]] = ..., handed_off: _Optional[_Union[HandedOff, _Mapping]] = ..., credential_issued: _Optional[_Union[CredentialIssued, _Mapping]] = ..., credential_used: _Optional[_Union[CredentialUsed, _Mapping]] = ..., credential_revoked: _Optional[_Union[CredentialRevoked, _Mapping]] = ..., policy_decision: _Optional[_Union[PolicyDecision, _Mapping]] = ..., approval_requested: _Optional[_Union[ApprovalRequested, _Mapping]] = ..., approval_resolved: _Optional[_Union[ApprovalResolved, _Mapping]] = ..., step_up_cleared: _Optional[_Union[StepUpCleared, _Mapping]] = ..., memory_access: _Optional[_Union[MemoryAccess, _Mapping]] = ..., tool_defined: _Optional[_Union[ToolDefined, _Mapping]] = ..., agent_seen: _Optional[_Union[AgentSeen, _Mapping]] = ..., identity_linked: _Optional[_Union[IdentityLinked, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., annotation: _Optional[_Union[Annotation, _Mapping]] = ..., loss_report: _Optional[_Union[LossReport, _Mapping]] = ...) -> None: ...
+    def __init__(self, event_id: _Optional[bytes] = ..., tenant_id: _Optional[str] = ..., observed_unix_ns: _Optional[int] = ..., vantage: _Optional[_Union[Vantage, str]] = ..., session: _Optional[_Union[SessionRef, _Mapping]] = ..., attribution: _Optional[_Union[Attribution, _Mapping]] = ..., correlation: _Optional[_Union[Correlation, _Mapping]] = ..., payloads: _Optional[_Iterable[_Union[Commitment, _Mapping]]] = ..., history: bool = ..., provenance: _Optional[_Union[Provenance, _Mapping]] = ..., deduplicate: bool = ..., can_confirm: bool = ..., self_test: bool = ..., collector_memory: _Optional[_Union[CollectorMemory, _Mapping]] = ..., token_request: _Optional[_Union[TokenRequest, _Mapping]] = ..., request: _Optional[_Union[CallerRequest, _Mapping]] = ..., unasked: bool = ..., filtered: _Optional[_Union[FilterMark, _Mapping]] = ..., run_started: _Optional[_Union[RunStarted, _Mapping]] = ..., run_ended: _Optional[_Union[RunEnded, _Mapping]] = ..., intent_declared: _Optional[_Union[IntentDeclared, _Mapping]] = ..., model_call: _Optional[_Union[ModelCall, _Mapping]] = ..., action_intent: _Optional[_Union[ActionIntent, _Mapping]] = ..., action_outcome: _Optional[_Union[ActionOutcome, _Mapping]] = ..., data_access: _Optional[_Union[DataAccess, _Mapping]] = ..., mcp_connected: _Optional[_Union[McpConnected, _Mapping]] = ..., sub_agent_spawned: _Optional[_Union[SubAgentSpawned, _Mapping]] = ..., handed_off: _Optional[_Union[HandedOff, _Mapping]] = ..., credential_issued: _Optional[_Union[CredentialIssued, _Mapping]] = ..., credential_used: _Optional[_Union[CredentialUsed, _Mapping]] = ..., credential_revoked: _Optional[_Union[CredentialRevoked, _Mapping]] = ..., policy_decision: _Optional[_Union[PolicyDecision, _Mapping]] = ..., approval_requested: _Optional[_Union[ApprovalRequested, _Mapping]] = ..., approval_resolved: _Optional[_Union[ApprovalResolved, _Mapping]] = ..., step_up_cleared: _Optional[_Union[StepUpCleared, _Mapping]] = ..., memory_access: _Optional[_Union[MemoryAccess, _Mapping]] = ..., tool_defined: _Optional[_Union[ToolDefined, _Mapping]] = ..., agent_seen: _Optional[_Union[AgentSeen, _Mapping]] = ..., identity_linked: _Optional[_Union[IdentityLinked, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., annotation: _Optional[_Union[Annotation, _Mapping]] = ..., loss_report: _Optional[_Union[LossReport, _Mapping]] = ...) -> None: ...
+
+class FilterMark(_message.Message):
+    __slots__ = ("pseudonym_key",)
+    PSEUDONYM_KEY_FIELD_NUMBER: _ClassVar[int]
+    pseudonym_key: bytes
+    def __init__(self, pseudonym_key: _Optional[bytes] = ...) -> None: ...
 
 class CollectorMemory(_message.Message):
     __slots__ = ("id", "claims_whole", "unseen_text", "project", "keys", "local_only", "claims_local_past", "project_path")

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1aproofline/v1/payload.proto\x12\x0cproofline.v1\"R\n\x0c\x45raseSubject\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x0f\n\x07subject\x18\x03 \x01(\t\x12\x0e\n\x06ground\x18\x04 \x01(\t\"m\n\rErasePayloads\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x13\n\x0bsession_ids\x18\x02 \x03(\t\x12\x13\n\x0b\x65ntry_index\x18\x03 \x01(\x04\x12\x0f\n\x07\x64igests\x18\x04 \x03(\x0c\x12\x0e\n\x06ground\x18\x05 \x01(\t\"\x98\x01\n\x10PayloadSelection\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x13\n\x0bsession_ids\x18\x02 \x03(\t\x12\r\n\x05names\x18\x03 \x03(\t\x12\x10\n\x08payloads\x18\x04 \x01(\x04\x12\x13\n\x0b\x66irst_index\x18\x05 \x01(\x04\x12\x12\n\nlast_index\x18\x06 \x01(\x04\x12\x12\n\nindex_gaps\x18\x07 \x03(\r\"o\n\x0bSearchScope\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\r\n\x05names\x18\x02 \x03(\t\x12\x14\n\x0c\x66rom_unix_ns\x18\x03 \x01(\x06\x12\x12\n\nto_unix_ns\x18\x04 \x01(\x06\x12\x14\n\x0c\x62\x65\x66ore_index\x18\x05 \x01(\x04\"?\n\x0cSetRetention\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x0c\n\x04\x64\x61ys\x18\x02 \x01(\r\x12\x0e\n\x06reason\x18\x03 \x01(\t\"?\n\x0bPayloadList\x12\x30\n\x08payloads\x18\x01 \x03(\x0b\x32\x1e.proofline.v1.DisclosedPayload\"_\n\x10\x44isclosedPayload\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\x12\x0e\n\x04salt\x18\x03 \x01(\x0cH\x00\x12\x13\n\terased_by\x18\x04 \x01(\x04H\x00\x42\x07\n\x05stateB8\n\x0cproofline.v1B\x0cPayloadProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1aproofline/v1/payload.proto\x12\x0cproofline.v1\"d\n\x0c\x45raseSubject\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x0f\n\x07subject\x18\x03 \x01(\t\x12\x0e\n\x06ground\x18\x04 \x01(\t\x12\x10\n\x08standing\x18\x05 \x01(\x08\"\xad\x01\n\rErasePayloads\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x13\n\x0bsession_ids\x18\x02 \x03(\t\x12\x13\n\x0b\x65ntry_index\x18\x03 \x01(\x04\x12\x0f\n\x07\x64igests\x18\x04 \x03(\x0c\x12\x0e\n\x06ground\x18\x05 \x01(\t\x12\x10\n\x08standing\x18\x06 \x01(\x08\x12,\n\x06quotes\x18\x07 \x03(\x0b\x32\x1c.proofline.v1.QuotingPayload\"4\n\x0eQuotingPayload\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\"I\n\x0fWithdrawErasure\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x13\n\x0border_index\x18\x02 \x01(\x04\x12\x0e\n\x06reason\x18\x03 \x01(\t\"\x98\x01\n\x10PayloadSelection\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x13\n\x0bsession_ids\x18\x02 \x03(\t\x12\r\n\x05names\x18\x03 \x03(\t\x12\x10\n\x08payloads\x18\x04 \x01(\x04\x12\x13\n\x0b\x66irst_index\x18\x05 \x01(\x04\x12\x12\n\nlast_index\x18\x06 \x01(\x04\x12\x12\n\nindex_gaps\x18\x07 \x03(\r\"o\n\x0bSearchScope\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\r\n\x05names\x18\x02 \x03(\t\x12\x14\n\x0c\x66rom_unix_ns\x18\x03 \x01(\x06\x12\x12\n\nto_unix_ns\x18\x04 \x01(\x06\x12\x14\n\x0c\x62\x65\x66ore_index\x18\x05 \x01(\x04\"?\n\x0cSetRetention\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x0c\n\x04\x64\x61ys\x18\x02 \x01(\r\x12\x0e\n\x06reason\x18\x03 \x01(\t\"?\n\x0bPayloadList\x12\x30\n\x08payloads\x18\x01 \x03(\x0b\x32\x1e.proofline.v1.DisclosedPayload\"_\n\x10\x44isclosedPayload\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\x12\x0e\n\x04salt\x18\x03 \x01(\x0cH\x00\x12\x13\n\terased_by\x18\x04 \x01(\x04H\x00\x42\x07\n\x05stateB8\n\x0cproofline.v1B\x0cPayloadProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,17 +33,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\014proofline.v1B\014PayloadProtoP\001Z\030proofline/v1;prooflinev1'
   _globals['_ERASESUBJECT']._serialized_start=44
-  _globals['_ERASESUBJECT']._serialized_end=126
-  _globals['_ERASEPAYLOADS']._serialized_start=128
-  _globals['_ERASEPAYLOADS']._serialized_end=237
-  _globals['_PAYLOADSELECTION']._serialized_start=240
-  _globals['_PAYLOADSELECTION']._serialized_end=392
-  _globals['_SEARCHSCOPE']._serialized_start=394
-  _globals['_SEARCHSCOPE']._serialized_end=505
-  _globals['_SETRETENTION']._serialized_start=507
-  _globals['_SETRETENTION']._serialized_end=570
-  _globals['_PAYLOADLIST']._serialized_start=572
-  _globals['_PAYLOADLIST']._serialized_end=635
-  _globals['_DISCLOSEDPAYLOAD']._serialized_start=637
-  _globals['_DISCLOSEDPAYLOAD']._serialized_end=732
+  _globals['_ERASESUBJECT']._serialized_end=144
+  _globals['_ERASEPAYLOADS']._serialized_start=147
+  _globals['_ERASEPAYLOADS']._serialized_end=320
+  _globals['_QUOTINGPAYLOAD']._serialized_start=322
+  _globals['_QUOTINGPAYLOAD']._serialized_end=374
+  _globals['_WITHDRAWERASURE']._serialized_start=376
+  _globals['_WITHDRAWERASURE']._serialized_end=449
+  _globals['_PAYLOADSELECTION']._serialized_start=452
+  _globals['_PAYLOADSELECTION']._serialized_end=604
+  _globals['_SEARCHSCOPE']._serialized_start=606
+  _globals['_SEARCHSCOPE']._serialized_end=717
+  _globals['_SETRETENTION']._serialized_start=719
+  _globals['_SETRETENTION']._serialized_end=782
+  _globals['_PAYLOADLIST']._serialized_start=784
+  _globals['_PAYLOADLIST']._serialized_end=847
+  _globals['_DISCLOSEDPAYLOAD']._serialized_start=849
+  _globals['_DISCLOSEDPAYLOAD']._serialized_end=944
 # @@protoc_insertion_point(module_scope)

@@ -6,30 +6,54 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class EraseSubject(_message.Message):
-    __slots__ = ("tenant_id", "issuer", "subject", "ground")
+    __slots__ = ("tenant_id", "issuer", "subject", "ground", "standing")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     ISSUER_FIELD_NUMBER: _ClassVar[int]
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     GROUND_FIELD_NUMBER: _ClassVar[int]
+    STANDING_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     issuer: str
     subject: str
     ground: str
-    def __init__(self, tenant_id: _Optional[str] = ..., issuer: _Optional[str] = ..., subject: _Optional[str] = ..., ground: _Optional[str] = ...) -> None: ...
+    standing: bool
+    def __init__(self, tenant_id: _Optional[str] = ..., issuer: _Optional[str] = ..., subject: _Optional[str] = ..., ground: _Optional[str] = ..., standing: bool = ...) -> None: ...
 
 class ErasePayloads(_message.Message):
-    __slots__ = ("tenant_id", "session_ids", "entry_index", "digests", "ground")
+    __slots__ = ("tenant_id", "session_ids", "entry_index", "digests", "ground", "standing", "quotes")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_IDS_FIELD_NUMBER: _ClassVar[int]
     ENTRY_INDEX_FIELD_NUMBER: _ClassVar[int]
     DIGESTS_FIELD_NUMBER: _ClassVar[int]
     GROUND_FIELD_NUMBER: _ClassVar[int]
+    STANDING_FIELD_NUMBER: _ClassVar[int]
+    QUOTES_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     session_ids: _containers.RepeatedScalarFieldContainer[str]
     entry_index: int
     digests: _containers.RepeatedScalarFieldContainer[bytes]
     ground: str
-    def __init__(self, tenant_id: _Optional[str] = ..., session_ids: _Optional[_Iterable[str]] = ..., entry_index: _Optional[int] = ..., digests: _Optional[_Iterable[bytes]] = ..., ground: _Optional[str] = ...) -> None: ...
+    standing: bool
+    quotes: _containers.RepeatedCompositeFieldContainer[QuotingPayload]
+    def __init__(self, tenant_id: _Optional[str] = ..., session_ids: _Optional[_Iterable[str]] = ..., entry_index: _Optional[int] = ..., digests: _Optional[_Iterable[bytes]] = ..., ground: _Optional[str] = ..., standing: bool = ..., quotes: _Optional[_Iterable[_Union[QuotingPayload, _Mapping]]] = ...) -> None: ...
+
+class QuotingPayload(_message.Message):
+    __slots__ = ("session_id", "digest")
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    session_id: str
+    digest: bytes
+    def __init__(self, session_id: _Optional[str] = ..., digest: _Optional[bytes] = ...) -> None: ...
+
+class WithdrawErasure(_message.Message):
+    __slots__ = ("tenant_id", "order_index", "reason")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    ORDER_INDEX_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    order_index: int
+    reason: str
+    def __init__(self, tenant_id: _Optional[str] = ..., order_index: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class PayloadSelection(_message.Message):
     __slots__ = ("tenant_id", "session_ids", "names", "payloads", "first_index", "last_index", "index_gaps")

@@ -281,3 +281,41 @@ class RetentionReport(_message.Message):
     kept_by_holds: int
     holds: _containers.RepeatedCompositeFieldContainer[_api_pb2.HoldSummary]
     def __init__(self, tenant_id: _Optional[str] = ..., floor_days: _Optional[int] = ..., days: _Optional[int] = ..., set_by_index: _Optional[int] = ..., payloads: _Optional[int] = ..., bytes: _Optional[int] = ..., oldest_index: _Optional[int] = ..., oldest_unix_ns: _Optional[int] = ..., kept_by_holds: _Optional[int] = ..., holds: _Optional[_Iterable[_Union[_api_pb2.HoldSummary, _Mapping]]] = ...) -> None: ...
+
+class PreviewReleaseRequest(_message.Message):
+    __slots__ = ("hold_id", "containment_id")
+    HOLD_ID_FIELD_NUMBER: _ClassVar[int]
+    CONTAINMENT_ID_FIELD_NUMBER: _ClassVar[int]
+    hold_id: int
+    containment_id: int
+    def __init__(self, hold_id: _Optional[int] = ..., containment_id: _Optional[int] = ...) -> None: ...
+
+class PreviewReleaseResponse(_message.Message):
+    __slots__ = ("hold_id", "erasures", "expiring")
+    HOLD_ID_FIELD_NUMBER: _ClassVar[int]
+    ERASURES_FIELD_NUMBER: _ClassVar[int]
+    EXPIRING_FIELD_NUMBER: _ClassVar[int]
+    hold_id: int
+    erasures: _containers.RepeatedCompositeFieldContainer[StandingErasure]
+    expiring: _containers.RepeatedCompositeFieldContainer[ExpiringPayloads]
+    def __init__(self, hold_id: _Optional[int] = ..., erasures: _Optional[_Iterable[_Union[StandingErasure, _Mapping]]] = ..., expiring: _Optional[_Iterable[_Union[ExpiringPayloads, _Mapping]]] = ...) -> None: ...
+
+class StandingErasure(_message.Message):
+    __slots__ = ("order_index", "subject", "payloads")
+    ORDER_INDEX_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    PAYLOADS_FIELD_NUMBER: _ClassVar[int]
+    order_index: int
+    subject: _payload_pb2.EraseSubject
+    payloads: _payload_pb2.ErasePayloads
+    def __init__(self, order_index: _Optional[int] = ..., subject: _Optional[_Union[_payload_pb2.EraseSubject, _Mapping]] = ..., payloads: _Optional[_Union[_payload_pb2.ErasePayloads, _Mapping]] = ...) -> None: ...
+
+class ExpiringPayloads(_message.Message):
+    __slots__ = ("tenant_id", "days", "kept_by_holds")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    DAYS_FIELD_NUMBER: _ClassVar[int]
+    KEPT_BY_HOLDS_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    days: int
+    kept_by_holds: int
+    def __init__(self, tenant_id: _Optional[str] = ..., days: _Optional[int] = ..., kept_by_holds: _Optional[int] = ...) -> None: ...

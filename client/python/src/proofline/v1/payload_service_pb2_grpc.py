@@ -69,6 +69,11 @@ class PayloadsStub(object):
                 request_serializer=proofline_dot_v1_dot_payload__service__pb2.GetRetentionRequest.SerializeToString,
                 response_deserializer=proofline_dot_v1_dot_payload__service__pb2.RetentionReport.FromString,
                 _registered_method=True)
+        self.PreviewRelease = channel.unary_unary(
+                '/proofline.v1.Payloads/PreviewRelease',
+                request_serializer=proofline_dot_v1_dot_payload__service__pb2.PreviewReleaseRequest.SerializeToString,
+                response_deserializer=proofline_dot_v1_dot_payload__service__pb2.PreviewReleaseResponse.FromString,
+                _registered_method=True)
 
 
 class PayloadsServicer(object):
@@ -124,6 +129,13 @@ class PayloadsServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PreviewRelease(self, request, context):
+        """Reports what the release of a hold or a containment would erase, or let expire.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_PayloadsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -161,6 +173,11 @@ def add_PayloadsServicer_to_server(servicer, server):
                     servicer.GetRetention,
                     request_deserializer=proofline_dot_v1_dot_payload__service__pb2.GetRetentionRequest.FromString,
                     response_serializer=proofline_dot_v1_dot_payload__service__pb2.RetentionReport.SerializeToString,
+            ),
+            'PreviewRelease': grpc.unary_unary_rpc_method_handler(
+                    servicer.PreviewRelease,
+                    request_deserializer=proofline_dot_v1_dot_payload__service__pb2.PreviewReleaseRequest.FromString,
+                    response_serializer=proofline_dot_v1_dot_payload__service__pb2.PreviewReleaseResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -352,6 +369,33 @@ class Payloads(object):
             '/proofline.v1.Payloads/GetRetention',
             proofline_dot_v1_dot_payload__service__pb2.GetRetentionRequest.SerializeToString,
             proofline_dot_v1_dot_payload__service__pb2.RetentionReport.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PreviewRelease(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proofline.v1.Payloads/PreviewRelease',
+            proofline_dot_v1_dot_payload__service__pb2.PreviewReleaseRequest.SerializeToString,
+            proofline_dot_v1_dot_payload__service__pb2.PreviewReleaseResponse.FromString,
             options,
             channel_credentials,
             insecure,

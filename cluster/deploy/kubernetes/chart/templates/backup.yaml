@@ -4,6 +4,9 @@
 {{- if and $values.payloadsAddress (not $values.payloadKeysClaim) }}
 {{- fail "backup.payloadsAddress needs backup.payloadKeysClaim" }}
 {{- end }}
+{{- if eq (empty $values.payloadKeysClaim) (empty $values.withoutPayloads) }}
+{{- fail "set either backup.payloadKeysClaim, to back up payloads such as prompts, or backup.withoutPayloads=true" }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -32,6 +35,11 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 4
+      # A retry helps neither against a wrong option, a log that is proven wrong, nor a backup that lacks payloads.
+      podFailurePolicy:
+        rules:
+          - action: FailJob
+            onExitCodes: { containerName: backup, operator: In, values: [2, 3, 4] }
       # A job that hangs would block all later ones. `--reuse-values` brings no default for a value that is new.
       activeDeadlineSeconds: {{ $values.deadlineSeconds | default 21600 | int64 }}
       # The pod of a finished job keeps its claim from being deleted.
@@ -68,6 +76,8 @@ spec:
         {{- if $values.payloadKeysClaim }}
         - --payloads
         - --keys=/var/lib/proofline-payloads/keys
+        {{- else }}
+        - --without-payloads
         {{- end }}
         {{- with $values.payloadsAddress }}
         - {{ print "--payloads-to=" . | quote }}

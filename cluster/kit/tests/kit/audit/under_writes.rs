@@ -194,7 +194,7 @@ async fn every_export_verifies_while_an_agent_works() {
     run("evidence archive export ./archive");
     run("evidence archive check ./archive --policy ./current.policy");
     run("evidence replay --archive ./archive --policy ./current.policy");
-    run("cluster backup ./backup");
+    run("cluster backup ./backup --without-payloads");
     run("cluster backup ./backup --check --policy ./current.policy");
 
     let arguments = AuditFile::read(&stage.path("held.zip")).table("sample", "arguments");
