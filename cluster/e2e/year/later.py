@@ -156,9 +156,7 @@ class LaterNode(grpc.GenericRpcHandler):
 
 def run(line, code, said="", profile="later"):
     command = [NEW / "proofline", "--profile", f"ledger/clients/{profile}.toml"]
-    done = subprocess.run(
-        command + line.split(), capture_output=True, text=True, check=False
-    )
+    done = subprocess.run(command + line.split(), capture_output=True, text=True, check=False)
     told = done.stdout + done.stderr
     assert (done.returncode, said in told) == (code, True), (
         line,
@@ -178,9 +176,7 @@ def propose(language, session):
     }
     command = [*program[language], "ledger/clients/later.toml"]
     line = f"0 {session} lookup\n"
-    done = subprocess.run(
-        command, input=line, capture_output=True, text=True, check=False
-    )
+    done = subprocess.run(command, input=line, capture_output=True, text=True, check=False)
     return done.stdout.strip() or done.stderr
 
 
@@ -196,9 +192,7 @@ def start_proxy():
     lines = Path("ledger/policy.txt").read_text().splitlines()
     log = next(line for line in lines if line.startswith("log "))
     Path("ledger/later.txt").write_text(f"{log}\nquorum none\n")
-    profile = profile.replace(address, f"127.0.0.1:{port}").replace(
-        "policy.txt", "later.txt"
-    )
+    profile = profile.replace(address, f"127.0.0.1:{port}").replace("policy.txt", "later.txt")
     Path("ledger/clients/later.toml").write_text(f"discover = false\n{profile}")
     return node, server
 
@@ -217,9 +211,7 @@ def check_backup():
     run("evidence replay --archive backup", 4, LATER)
 
     keys = {file: file.read_bytes() for file in Path("keys").rglob("segment-*")}
-    signers = (
-        "--signer alice=ledger/keys/alice.key.pem --signer bob=ledger/keys/bob.key.pem"
-    )
+    signers = "--signer alice=ledger/keys/alice.key.pem --signer bob=ledger/keys/bob.key.pem"
     erase = f"payload erase --session python --tenant acme --ground art-17 {signers}"
     run(erase, 0, profile="dev")
     run(back_up, 4, LATER)

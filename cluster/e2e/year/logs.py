@@ -33,11 +33,7 @@ def cost_ms(run):
 
 
 def mebibytes(*directories):
-    sizes = {
-        file.stat().st_ino: file.stat().st_blocks * 512
-        for directory in directories
-        for file in directory.rglob("*")
-    }
+    sizes = {file.stat().st_ino: file.stat().st_blocks * 512 for directory in directories for file in directory.rglob("*")}
     return round(sum(sizes.values()) / 2**20, 1)
 
 
@@ -110,9 +106,7 @@ class Logs(Site):
 
         self.restart()
         start_ms, memory = self.node_ms(), self.node_mebibytes()
-        query = (
-            f"log query --session run-1 --from {log * 10**12} --to {log * 10**12 + 999}"
-        )
+        query = f"log query --session run-1 --from {log * 10**12} --to {log * 10**12 + 999}"
         data = self.root / "node-1/data"
         return [
             log + 1,

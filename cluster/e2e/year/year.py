@@ -88,9 +88,7 @@ class Year(Site):
         self.sign(f"payload retention set {RETENTION_DAYS} --reason policy")
         self.join("backup", "person backup --tenant '*'")
         for name in ("go", "python", "rust"):
-            self.join(
-                name, f"collector {name} --tenant acme --vantage gateway-observed"
-            )
+            self.join(name, f"collector {name} --tenant acme --vantage gateway-observed")
 
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
         self.start("go", f"{TOOLS}/collector go/profile.toml", **pipes)
@@ -257,9 +255,7 @@ class Year(Site):
         refund = "event propose --session refund --agent billing --person u1"
         refund += " --tool refund --arguments '{}'"
         self.run("rust", refund, code=8)
-        [request] = eventually(
-            "it is listed", lambda: self.json("alice", "approval list")["approvals"]
-        )
+        [request] = eventually("it is listed", lambda: self.json("alice", "approval list")["approvals"])
         self.run("alice", f"approval grant {request['intent_index']} --reason checked")
         self.back_up()
         self.run("rust", refund)
@@ -267,9 +263,7 @@ class Year(Site):
         self.stop(*self.nodes, "cold")
         self.list_nodes(["node-5", "node-6", "node-7"])
         source = "--restores backups --payload-keys backup-keys"
-        self.run(
-            "alice", f"access admit --nodes nodes.toml --roots roots {source} --yes"
-        )
+        self.run("alice", f"access admit --nodes nodes.toml --roots roots {source} --yes")
         self.run("bob", "cluster logs sign nodes/node-5/restore-plan/order --yes")
         for name in self.nodes:
             self.install_node(name, f"nodes/{name}")
@@ -341,9 +335,7 @@ class Year(Site):
         def has_all_calls():
             # Across a restore, the table is incomplete by its own account.
             codes = (4,) if "node-5" in self.nodes else (0,)
-            rows = self.json("bob", "log calls --from 500d --limit 1000", codes)[
-                "calls"
-            ]
+            rows = self.json("bob", "log calls --from 500d --limit 1000", codes)["calls"]
             logged = {(row["session"], row["verdict"]) for row in rows}
             assert logged == self.calls, logged ^ self.calls
             return True

@@ -1,6 +1,6 @@
 """Records what the clients of a release keep, for `e2e/tests/released/clients.rs`.
 
-    record_clients.py DIRECTORY VERSION-clients.tar.gz
+    PYTHONPATH=client/python/src:client/conformance record_clients.py DIRECTORY VERSION-clients.tar.gz
 
 DIRECTORY has the release's `programs/` and `client/`. Run it with the Python of
 `.ci/python-tools.sh`. All data is invented, and the keys are made for the archive alone.
@@ -26,10 +26,6 @@ from pathlib import Path
 import grpc
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, utils
-
-CLIENT = Path(__file__).resolve().parents[3] / "client"
-sys.path += [str(CLIENT / "python/src"), str(CLIENT / "conformance")]
-
 from driver import Driver
 from proofline.v1 import api_pb2, api_pb2_grpc, entry_pb2, passkey_pb2
 
@@ -69,9 +65,7 @@ sys.exit("no batch was signed")
 
 def run(line: str, **variables: str) -> str:
     environment = ENVIRONMENT | variables
-    return subprocess.check_output(
-        shlex.split(line), cwd=ROOT, env=environment, text=True
-    )
+    return subprocess.check_output(shlex.split(line), cwd=ROOT, env=environment, text=True)
 
 
 def base64url(data: bytes) -> str:
@@ -96,9 +90,7 @@ def use_passkey() -> None:
     )
 
     profile = tomllib.loads(ADMIN.read_text())
-    incident = entry_pb2.OpenIncident(
-        tenant_id="acme", incident_id="before", title="Signed", severity="SEVERITY_LOW"
-    )
+    incident = entry_pb2.OpenIncident(tenant_id="acme", incident_id="before", title="Signed", severity="SEVERITY_LOW")
     command = entry_pb2.SignedCommand(
         origin=profile["origin"],
         nonce=os.urandom(16),
@@ -107,9 +99,7 @@ def use_passkey() -> None:
     )
     texts = (b"proofline/command/v1", command.origin.encode())
     signed = b"".join(struct.pack(">H", len(text)) + text for text in texts)
-    signed += struct.pack(
-        ">16sQI", command.nonce, command.expires_unix_ns, len(command.command)
-    )
+    signed += struct.pack(">16sQI", command.nonce, command.expires_unix_ns, len(command.command))
 
     challenge = base64url(hashlib.sha256(signed + command.command).digest())
     client_data = json.dumps(
@@ -131,18 +121,14 @@ def use_passkey() -> None:
     )
 
     files = (profile["tls"][name] for name in ("roots", "key", "certificate"))
-    tls = grpc.ssl_channel_credentials(
-        *((ADMIN.parent / f).read_bytes() for f in files)
-    )
+    tls = grpc.ssl_channel_credentials(*((ADMIN.parent / f).read_bytes() for f in files))
     address = profile["endpoints"][0].removeprefix("https://")
     with grpc.secure_channel(address, tls, [("grpc.enable_http_proxy", 0)]) as channel:
         submission = api_pb2.SubmitCommandRequest(command=command)
         api_pb2_grpc.ControlStub(channel).SubmitCommand(submission, timeout=30)
 
 
-def request(
-    address: str, line: str, headers: dict[str, str], body: str | None = None
-) -> http.client.HTTPResponse:
+def request(address: str, line: str, headers: dict[str, str], body: str | None = None) -> http.client.HTTPResponse:
     connection = http.client.HTTPConnection(address)
     method, path = line.split()
     connection.request(method, path, body, headers)
@@ -151,21 +137,15 @@ def request(
 
 def build_index() -> None:
     """Runs the console until its index lists a session."""
-    relay, token = (
-        (ROOT / "relay" / name).read_text() for name in ("address", "token")
-    )
+    relay, token = ((ROOT / "relay" / name).read_text() for name in ("address", "token"))
     call = {
         "session": "before-upgrade",
         "tool": "Read",
         "arguments": {"file_path": "/a"},
     }
-    request(
-        relay, "POST /v1/ask", {"Authorization": f"Bearer {token}"}, json.dumps(call)
-    )
+    request(relay, "POST /v1/ask", {"Authorization": f"Bearer {token}"}, json.dumps(call))
 
-    line = (
-        "proofline console --no-browser --port 0 --open-dir . --index-dir console-index"
-    )
+    line = "proofline console --no-browser --port 0 --open-dir . --index-dir console-index"
     with subprocess.Popen(line.split(), cwd=ROOT, env=ENVIRONMENT) as console:
         try:
             time.sleep(5)
@@ -173,14 +153,9 @@ def build_index() -> None:
             [address] = re.findall(r'action="http://(.*?)/open"', form)
             [token] = re.findall(r'name="token" value="(.*?)"', form)
             kind = {"Content-Type": "application/x-www-form-urlencoded"}
-            opened = request(
-                address, "POST /open", kind | {"Origin": "null"}, f"token={token}"
-            )
+            opened = request(address, "POST /open", kind | {"Origin": "null"}, f"token={token}")
             cookie = {"Cookie": opened.headers["set-cookie"].split(";")[0]}
-            while (
-                b"before-upgrade"
-                not in request(address, "GET /sessions", cookie).read()
-            ):
+            while b"before-upgrade" not in request(address, "GET /sessions", cookie).read():
                 time.sleep(1)
             time.sleep(3)
         finally:
@@ -190,9 +165,7 @@ def build_index() -> None:
 def sign_in() -> None:
     """Signs a job in, at one server that plays the provider and the relay."""
     claims = {"sub": "job", "exp": 4_102_444_800}
-    parts = [
-        base64url(json.dumps(part).encode()) for part in ({"alg": "RS256"}, claims)
-    ]
+    parts = [base64url(json.dumps(part).encode()) for part in ({"alg": "RS256"}, claims)]
     answer = {"value": ".".join([*parts, "c2ln"]), "caller": "job"}
 
     class Provider(http.server.BaseHTTPRequestHandler):
