@@ -81,7 +81,7 @@ impl Ledger {
             memory: RowCache::default(),
             intents: IntentCache::default(),
             changes: Vec::new(),
-            ended_hold: None,
+            due_erasures: Default::default(),
             generation: 0,
             outlet_generation: 0,
             listeners: None,

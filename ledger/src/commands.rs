@@ -22,6 +22,7 @@ pub(crate) mod passkeys;
 pub(crate) mod pseudonym_keys;
 pub(crate) mod registry;
 mod reviews;
+mod rule_text;
 pub(crate) mod sealing;
 mod spec;
 pub(crate) mod subscribers;

@@ -52,8 +52,8 @@ pub struct Ledger {
     pub(crate) tool_maps: Option<Hash>,
     /// The facts of each event, if collection is enabled.
     pub(crate) observed: Option<Vec<(EntryIndex, v1::Facts)>>,
-    /// The hold that the current submission has ended.
-    pub(crate) ended_hold: Option<u64>,
+    /// The erasures whose last hold the current submission has ended, and that hold.
+    pub(crate) due_erasures: (Vec<v1::StandingErasure>, u64),
     pub(crate) scratch: ScratchBuffers,
 }
 

@@ -1,5 +1,7 @@
 //! Filters events with their tenants' keys.
 
+mod key_list;
+
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -8,8 +10,9 @@ use std::{
 use proofline_privacy::{EventFilter, PseudonymKey, Redactor};
 use proofline_proto::v1;
 
+use self::key_list::LedgerKeys;
+pub use self::key_list::lacking_keys;
 use crate::{
-    key_list::LedgerKeys,
     keys::{KeyError, KeyReport, TenantKeys},
     recent::Recent,
     spellings::Spellings,
@@ -23,7 +26,7 @@ use crate::{
 /// has none.
 #[derive(Clone, Debug)]
 pub struct TenantFilter {
-    pub(crate) keys: TenantKeys,
+    keys: TenantKeys,
     redactor: Redactor,
     cache: Arc<Mutex<Cache>>,
 }
@@ -31,8 +34,8 @@ pub struct TenantFilter {
 #[derive(Default, derive_more::Debug)]
 #[debug("Cache {{ .. }}")]
 pub(crate) struct Cache {
-    pub(crate) pseudonym_keys: HashMap<String, Arc<[PseudonymKey]>>,
-    pub(crate) ledger: Option<LedgerKeys>,
+    pseudonym_keys: HashMap<String, Arc<[PseudonymKey]>>,
+    ledger: Option<LedgerKeys>,
     digest_keys: HashMap<String, [u8; 32]>,
     pub(crate) bindings: Recent<v1::GetSessionBindingRequest, v1::GetSessionBindingResponse>,
 }

@@ -8,7 +8,6 @@
 )]
 
 mod filter;
-mod key_list;
 mod keys;
 mod names;
 mod recent;
@@ -16,7 +15,7 @@ mod spellings;
 mod truncation;
 
 pub use filter::TenantFilter;
-pub use key_list::lacking_keys;
+pub use filter::lacking_keys;
 pub use keys::{KeyError, KeyFile, KeyReport, TenantKeys};
 pub use names::NameError;
 pub use recent::Recent;

@@ -4,6 +4,7 @@ use std::process::{Command, Output};
 
 use proofline::CapturedOutput;
 use proofline_cluster::{Binaries, TENANT};
+use proofline_ledger::limits::APPLY_VERSION;
 use serde_json::Value;
 
 use crate::fixture::Fixture;
@@ -85,6 +86,14 @@ pub trait CommandLine: Fixture {
                 "a test",
             ],
         );
+    }
+
+    /// Raises the apply version to the newest, and returns the warnings.
+    fn upgrade(&self) -> String {
+        let line = format!("cluster upgrade --to {APPLY_VERSION} --draft --yes {REGISTRARS}");
+        let upgraded = self.typed("admin", &line);
+        expect(&upgraded, 0, "");
+        told(&upgraded)
     }
 
     /// Ends the newest log, and returns the origin of its successor.

@@ -1,19 +1,20 @@
 //! Activation of rule sets and apply versions. Each takes effect at the entry after its command.
 
-use proofline_format::{tool_maps_digest, unpack_bundle};
+use proofline_format::tool_maps_digest;
 use proofline_proto::{feature::Feature, logs, v1};
 
 use crate::commands::owner::Owner::NoTenant;
+use crate::commands::rule_text::{bad_rules, check_signed_for, rules_text};
 use crate::commands::spec::commands;
 use crate::commands::{erasure, exceptions};
 use crate::crypto::hash::Hash;
 use crate::ids::EntryIndex;
 use crate::index::link_keys;
-use crate::limits::{BUNDLE_PART_BYTES_MAX, BUNDLE_PARTS_MAX, REASON_BYTES_MAX};
+use crate::limits::{BUNDLE_PART_BYTES_MAX, BUNDLE_PARTS_MAX};
 use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
 use crate::prepare::versions;
-use crate::rules::{ENGINE, Rule, RuleProblem, RuleSet};
+use crate::rules::{ENGINE, Rule, RuleSet};
 use crate::state::Ledger;
 use crate::storage::key;
 use crate::storage::row::{self, RuleSetRow};
@@ -172,47 +173,6 @@ fn activate(
     ledger.rules = Some(rules);
     ledger.tool_maps = row.bundle.as_ref().map(tool_maps_digest).map(Hash);
     Ok(())
-}
-
-/// Checks what the signers of an activation state beside its rules.
-pub(super) fn check_signed_for(simulation_digest: &[u8], reason: &str) -> Result<(), Refusal> {
-    if simulation_digest.len() != 32 || reason.is_empty() || reason.len() > REASON_BYTES_MAX {
-        return Err(Refusal::Malformed(
-            "an activation gives the 32-byte digest of a simulation, and a reason of at most \
-             1,024 bytes",
-        ));
-    }
-    Ok(())
-}
-
-/// Returns the rules of an activation: its own text, or the file of its whole bundle that is no
-/// tool map.
-pub(super) fn rules_text(own: &str, bundle: Option<&v1::RuleBundle>) -> Result<String, Refusal> {
-    let files = bundle
-        .map(|bundle| unpack_bundle(&bundle.files, &bundle.deflated))
-        .transpose()
-        .map_err(|malformed| Refusal::Malformed(malformed.0))?;
-    match files
-        .into_iter()
-        .flatten()
-        .find(|it| it.tool_maps.is_empty())
-    {
-        Some(_) if !own.is_empty() => Err(Refusal::Malformed(
-            "the rules are both in the command and in its bundle",
-        )),
-        Some(file) => Ok(file.text),
-        None => Ok(own.to_owned()),
-    }
-}
-
-pub(super) fn bad_rules(problems: &[RuleProblem]) -> Refusal {
-    Refusal::BadRules {
-        problems: problems.len(),
-        first: problems
-            .first()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
-    }
 }
 
 /// Raises the apply version, effective from the next entry.

@@ -499,7 +499,7 @@ fn release(
     let own_hold = own_hold.filter(|_| request.ends_hold && request.incident_id.is_empty());
     let released_hold_id = own_hold.as_ref().map_or(0, |(id, _)| *id);
     if let Some(hold) = own_hold {
-        incidents::end_hold(ledger, writes, hold, cause);
+        incidents::end_hold(ledger, writes, hold, cause)?;
     }
 
     let targets = case.targets.clone();

@@ -5,8 +5,8 @@
 
 use proofline_proto::{risk::EXCEPTION_PREFIX, v1};
 
-use crate::commands::activation::{bad_rules, check_signed_for, rules_text};
 use crate::commands::owner::Owner::Tenant;
+use crate::commands::rule_text::{bad_rules, check_signed_for, rules_text};
 use crate::commands::spec::commands;
 use crate::ids::EntryIndex;
 use crate::limits::BUNDLE_RULES_MAX;

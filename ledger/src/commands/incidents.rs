@@ -4,6 +4,7 @@ use proofline_proto::units::HOUR_NS;
 use proofline_proto::v1;
 use v1::{IncidentCause, IncidentStage};
 
+use crate::commands::erasure::standing;
 use crate::commands::holds;
 use crate::commands::owner::Owner::{self, OfHold, Tenant};
 use crate::commands::spec::commands;
@@ -342,8 +343,7 @@ fn release(
         .into());
     }
 
-    end_hold(ledger, writes, (request.hold_id, row), index);
-    Ok(())
+    Ok(end_hold(ledger, writes, (request.hold_id, row), index)?)
 }
 
 /// Returns a hold if it is in force.
@@ -361,7 +361,7 @@ pub(crate) fn end_hold(
     writes: &mut WriteSet<'_>,
     (id, mut row): (u64, HoldRow),
     index: EntryIndex,
-) {
+) -> Result<(), StoreFault> {
     row.released_by = Some(index.0);
     listed(&row, ListState::Open, id).leave(writes);
     listed(&row, ListState::Closed, id).enter(writes, &[]);
@@ -369,7 +369,9 @@ pub(crate) fn end_hold(
     if let Some(target) = &row.target {
         holds::end(writes, target, id);
     }
-    ledger.ended_hold = Some(id);
+
+    ledger.due_erasures = (standing::pass_hold(&ledger.log, writes, id)?, id);
+    Ok(())
 }
 
 impl IncidentRow {

@@ -27,7 +27,9 @@ const NAMING: [(&str, Dimension); 6] = [
 ];
 
 /// Commands whose CLI name is irregular. The regular form of `revoke_agent` is `agent revoke`.
-const CALLED: [(&str, &str); 14] = [
+const CALLED: [(&str, &str); 16] = [
+    ("activate_exceptions", "rules activate"),
+    ("withdraw_erasure", "payload withdraw"),
     ("register_token_key", "token-key register"),
     ("revoke_token_key", "token-key revoke"),
     ("register_passkey", "operator register"),

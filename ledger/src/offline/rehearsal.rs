@@ -4,7 +4,7 @@
 //! It runs the real state machine, so its decisions are the same. Only signatures are skipped, and
 //! the caller controls time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1;
 use prost::Message as _;
@@ -54,15 +54,29 @@ impl Rehearsal {
         };
         rehearsal.apply(PreparedItem::Genesis(Box::new(genesis())))?;
 
+        // The activation reports why rules are invalid.
+        let (shared, tenants) = match crate::RuleSet::parse(rules) {
+            Ok(set) => set.split_exceptions(),
+            Err(_) => (rules.to_owned(), BTreeMap::new()),
+        };
         let activation = v1::ActivateRules {
             bundle: None,
-            rules: rules.to_owned(),
+            rules: shared,
             engine: crate::ENGINE.to_owned(),
             simulation_digest: vec![0; 32],
             denies_everything: true,
             reason: "rehearsal".to_owned(),
         };
         rehearsal.govern(Action::ActivateRules(activation))?;
+        for (tenant_id, exceptions) in tenants {
+            rehearsal.govern(Action::ActivateExceptions(v1::ActivateExceptions {
+                tenant_id,
+                exceptions,
+                simulation_digest: vec![0; 32],
+                reason: "rehearsal".to_owned(),
+                bundle: None,
+            }))?;
+        }
 
         Ok(rehearsal)
     }

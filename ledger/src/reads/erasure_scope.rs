@@ -97,7 +97,7 @@ pub fn preview_release(
 
     Ok(v1::PreviewReleaseResponse {
         hold_id: id,
-        erasures: standing::due_after(&Log::open(store)?, &writes, id)?,
+        erasures: standing::pass_hold(&Log::open(store)?, &mut writes, id)?,
         expiring: Vec::new(),
     })
 }

@@ -214,7 +214,7 @@ fn unfinished(world: &World) -> Vec<String> {
         payloads::scope_erasures(store, 0, 10_000)
             .unwrap()
             .iter()
-            .map(|it| format!("{it:?}")),
+            .map(|(ordinal, erased)| format!("{ordinal} {:?}", erased[0].scope)),
     );
     found.extend(
         payloads::retention(store, TENANT)

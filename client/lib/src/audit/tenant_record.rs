@@ -53,7 +53,7 @@ impl Client {
         purpose: &str,
     ) -> Result<(ErasureRequests, Vec<u32>), EvidenceExportError> {
         // A containment's release can end its hold.
-        let kinds = [v1::EntryKind::Change, v1::EntryKind::Containment];
+        let kinds = [v1::EntryKind::Containment, v1::EntryKind::Change];
         let request = record_of(tenant, &kinds, purpose);
         let (mut requests, mut unserved) = (ErasureRequests::default(), Vec::new());
         for log in 0..=self.learn_logs().await?.newest() {

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use proofline_proto::{built_in::OTHER_TENANT_KEYS, v1};
 
-use crate::{connection::Connection, error::could_not_check, lineage};
+use crate::{connection::Connection, error::could_not_check};
 
 /// Returns what one node knows of a tenant's pseudonym keys.
 pub async fn key_list(tenant: &str, connection: &Connection) -> Result<v1::PseudonymKeyList> {
@@ -52,7 +52,11 @@ pub(super) async fn check(tenant: &str, connection: &Connection) -> Result<()> {
 /// Returns whether the log shows that two relays of a tenant had different keys. A caller who may
 /// not count findings learns nothing.
 pub async fn had_several_sets(tenant: &str, connection: &Connection) -> bool {
-    let finding = lineage::key(tenant, v1::Dimension::Rule, OTHER_TENANT_KEYS);
+    let finding = v1::Key {
+        dimension: v1::Dimension::Rule.into(),
+        tenant_id: tenant.to_owned(),
+        value: OTHER_TENANT_KEYS.to_owned(),
+    };
     let counts = connection.count_keys(&[finding], 0).await;
     counts.is_ok_and(|counts| counts.iter().any(|count| count.entries > 0))
 }

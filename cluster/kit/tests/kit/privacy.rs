@@ -31,6 +31,13 @@ impl Ledger {
         ledger
     }
 
+    /// Takes events in clear, as it does from a collector that an earlier release registered.
+    fn without_leader_check() -> Self {
+        let ledger = Self::start();
+        ledger.sh("proofline access collector privacy-check gateway off --reason test $alice");
+        ledger
+    }
+
     /// Returns whether a script succeeded, its output, and its errors.
     fn try_sh(&self, script: &str) -> (bool, String, String) {
         let programs = Binaries::beside_current()

@@ -4,9 +4,8 @@ use proofline::CapturedOutput;
 use proofline_client::{PayloadState, PayloadUpload};
 use proofline_cluster::TENANT;
 use proofline_kit::{
-    AuditFile, Collector, Kit, REGISTRARS,
+    AuditFile, Collector, Kit,
     batches::{append_drafts, call, carried_out, given, read, upload},
-    expect,
     prelude::*,
 };
 
@@ -107,7 +106,7 @@ async fn release_erases_the_older_payloads_and_keeps_the_newer() {
     it.kit.of_tenant(&[&export[..], &["--out", &file]].concat());
     let verified = it.kit.text(&["evidence", "verify", &file]);
     assert!(verified.contains("erased at index"), "{verified}");
-    interop::assert_verifies(&it.kit, "verify_evidence.py", "s.zip", "verified");
+    interop::assert_verifies(&it.kit, "verify_evidence.py", "s.zip", "complete");
     it.kit.text(&["replay"]);
 }
 
@@ -123,7 +122,7 @@ async fn order_of_an_ended_log_is_carried_out_and_proven_in_its_successor() {
     it.kit.of_tenant(&[&export[..], &["--out", &file]].concat());
     let verified = it.kit.text(&["evidence", "verify", &file]);
     assert!(verified.contains("erased at index"), "{verified}");
-    interop::assert_verifies(&it.kit, "verify_evidence.py", "s.zip", "verified");
+    interop::assert_verifies(&it.kit, "verify_evidence.py", "s.zip", "complete");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -150,10 +149,12 @@ async fn withdrawn_order_erases_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn upgrade_lists_earlier_orders_and_holds_and_leaves_them_alone() {
     let it = Deferred::start(Kit::with_apply_version(6)).await;
-    let upgrade = format!("cluster upgrade {REGISTRARS}");
-    let upgraded = it.kit.typed("admin", &upgrade);
-    expect(&upgraded, 0, "release hold 1, and then erase again");
-    expect(&upgraded, 0, "hold 1 outlasts the release of containment 1");
+    let warnings = it.kit.upgrade();
+    assert!(
+        warnings.contains("release hold 1, and then erase again")
+            && warnings.contains("hold 1 outlasts the release of containment 1"),
+        "{warnings}"
+    );
 
     let released = it.release(" --with-hold");
     assert!(released.stdout.contains("NOT ERASED"), "{released:?}");

@@ -82,31 +82,40 @@ pub(super) fn begin_waiting(
     Ok(())
 }
 
+/// Moves each order that waited for an ended hold on to its next one. Returns those without any.
+pub(crate) fn pass_hold(
+    log: &Log,
+    writes: &mut WriteSet<'_>,
+    ended: u64,
+) -> Result<Vec<v1::StandingErasure>, StoreFault> {
+    let mut due = Vec::new();
+    for order in waiting_orders(writes)? {
+        if order.hold != ended {
+            continue;
+        }
+        match blocking_hold(log, writes, &order.erasure)? {
+            Some(hold) => WaitingOrder { hold, ..order }.save(writes),
+            None => due.push(order.to_message()),
+        }
+    }
+    Ok(due)
+}
+
 /// Carries out the orders whose last hold the previous command has ended, each in an entry.
 pub(crate) fn carry_out_due(
     ledger: &mut Ledger,
     writes: &mut WriteSet<'_>,
 ) -> Result<(), StoreFault> {
-    let Some(ended) = ledger.ended_hold.take() else {
-        return Ok(());
-    };
-
-    for order in waiting_orders(writes)? {
-        if order.hold != ended {
-            continue;
-        }
-        if let Some(hold) = blocking_hold(&ledger.log, writes, &order.erasure)? {
-            WaitingOrder { hold, ..order }.save(writes);
-            continue;
-        }
-
+    let (due, hold_id) = std::mem::take(&mut ledger.due_erasures);
+    for order in due {
+        let order = WaitingOrder::from_row(WaitingRow { order, hold_id })?;
         order.remove(writes)?;
         writes.put_bytes(Table::Erasures, key_of(FINISHED, order.index), Vec::new());
         carry_out(&mut ledger.log, writes, &order.erasure, order.index)?;
 
         let body = Body::ErasureCarriedOut(v1::ErasureCarriedOut {
             order_index: order.index.0,
-            hold_id: ended,
+            hold_id,
         });
         let entry = EntryDraft {
             tenant_id: Some(tenant_of(&order.erasure).to_owned()),
@@ -116,21 +125,6 @@ pub(crate) fn carry_out_due(
         ledger.complete_many(writes);
     }
     Ok(())
-}
-
-/// Returns the orders that wait for a hold which `writes` has ended, and for no other.
-pub(crate) fn due_after(
-    log: &Log,
-    writes: &WriteSet<'_>,
-    ended: u64,
-) -> Result<Vec<v1::StandingErasure>, StoreFault> {
-    let mut due = Vec::new();
-    for order in waiting_orders(writes)? {
-        if order.hold == ended && blocking_hold(log, writes, &order.erasure)?.is_none() {
-            due.push(order.to_message());
-        }
-    }
-    Ok(due)
 }
 
 /// Withdraws a deferred erasure. One that does not wait has no row, because it needs new signatures

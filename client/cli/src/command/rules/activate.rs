@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
-use proofline_ledger::ENGINE;
+use proofline_ledger::{ENGINE, RuleSet};
 use proofline_proto::{
     feature::Feature,
     v1::{self, command::Action},
@@ -123,9 +123,13 @@ pub(super) async fn run(
     } else {
         (set.text().to_owned(), BTreeMap::new())
     };
-    let keeps_shared = !exceptions.is_empty()
-        && shared.trim_end() == active.rules.trim_end()
-        && maps == active_maps;
+    let (old_shared, old_exceptions) = active_set
+        .as_ref()
+        .map(RuleSet::split_exceptions)
+        .unwrap_or_default();
+    let only_exceptions =
+        !exceptions.is_empty() && shared.trim_end() == old_shared.trim_end() && maps == active_maps;
+    let keeps_shared = only_exceptions && shared.trim_end() == active.rules.trim_end();
 
     let (rules, mut bundle) = if Feature::RuleBundles.is_in(active.apply_version) {
         bundle::pack(&shared, maps)?
@@ -174,6 +178,15 @@ pub(super) async fn run(
         );
     }
 
+    // A reason is about one tenant's exception, so it stays out of the entries that only move others.
+    let reason_unless = |only_moves: bool| {
+        if only_moves {
+            "exceptions move to their tenants".to_owned()
+        } else {
+            arguments.reason.clone()
+        }
+    };
+
     // The shared rules go first: an earlier set may hold exceptions that now move to their tenants.
     let mut commands = Vec::new();
     if !keeps_shared {
@@ -186,17 +199,17 @@ pub(super) async fn run(
             engine: ENGINE.to_owned(),
             simulation_digest: report.as_bytes().to_vec(),
             denies_everything: arguments.denies_everything,
-            reason: arguments.reason.clone(),
+            reason: reason_unless(only_exceptions),
         }));
     }
     for (tenant_id, text) in exceptions {
         let (exceptions, bundle) = bundle::pack(&text, Vec::new())?;
         commands.push(Action::ActivateExceptions(v1::ActivateExceptions {
+            reason: reason_unless(old_exceptions.get(&tenant_id) == Some(&text)),
             tenant_id,
             exceptions,
             bundle,
             simulation_digest: report.as_bytes().to_vec(),
-            reason: arguments.reason.clone(),
         }));
     }
 

@@ -66,7 +66,7 @@ fn initiator(ledger: &Ledger, session: &str) -> String {
 
 #[tokio::test]
 async fn append_filters_by_default() {
-    let ledger = Ledger::start();
+    let ledger = Ledger::without_leader_check();
     let access = |case: &Value| {
         event(
             "run-dana@acme.example",
@@ -219,7 +219,7 @@ async fn ocsf_importer_filters() {
 
 #[test]
 fn running_session_keeps_its_names_and_its_owner() {
-    let ledger = Ledger::start();
+    let ledger = Ledger::without_leader_check();
     ledger.activate("deny", "context.foreign_owner");
     let read = |session: &str, owner: &str| {
         let resource = json!({ "uri": "crm://orders/7", "tags": [format!("owner:{owner}")] });
@@ -246,7 +246,7 @@ fn running_session_keeps_its_names_and_its_owner() {
         "deny"
     );
     let before = initiator(&ledger, "new");
-    ledger.sh("proofline access keys tenant --rotate");
+    ledger.sh("proofline access keys tenant --rotate $alice");
     assert_eq!(
         ledger.append(&read("new", DANA), "")["verdict"],
         "allow",
@@ -298,7 +298,7 @@ async fn agent_is_registered_and_contained_by_its_address() {
     let ledger = Ledger::start();
     ledger.append(&call_of_agent("first", DANA), "");
     ledger.sh(&format!(
-        "proofline access keys tenant --rotate
+        "proofline access keys tenant --rotate $alice
          proofline agent register {DANA} --business-owner a --technical-owner b --revocation-path c $alice
          proofline contain agent {DANA} {RESPONDER}"
     ));
@@ -319,7 +319,7 @@ async fn agent_is_registered_and_contained_by_its_address() {
 
 #[test]
 fn agent_that_is_contained_in_clear_stays_contained() {
-    let ledger = Ledger::start();
+    let ledger = Ledger::without_leader_check();
     ledger.append(&call_of_agent("first", DANA), "--no-privacy-filter");
     ledger.sh(&format!("proofline contain agent {DANA} {RESPONDER}"));
 

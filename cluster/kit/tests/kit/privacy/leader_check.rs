@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use proofline_kit::{Collector, Kit, REGISTRARS, expect, files, inputs::run_started, prelude::*};
+use proofline_kit::{Collector, Kit, files, inputs::run_started, prelude::*};
 use proofline_proto::v1::{self, RejectionReason, event::Body};
 use prost::Message as _;
 
@@ -80,8 +80,7 @@ async fn only_the_offending_events_are_rejected_and_no_file_has_their_text() {
 async fn registrar_switches_the_check_for_an_existing_collector() {
     let kit = Kit::with_apply_version(6);
     let mut gateway = kit.collector("gateway").await;
-    let upgraded = kit.typed("admin", &format!("cluster upgrade {REGISTRARS}"));
-    expect(&upgraded, 0, "");
+    kit.upgrade();
     assert!(accepts_address(&kit, &mut gateway).await);
 
     for (state, accepts) in [("on", false), ("off", true)] {

@@ -16,7 +16,7 @@ async fn address_is_found_and_erased_under_every_key() {
         )
     };
     prompt("first");
-    ledger.sh("proofline access keys tenant --rotate");
+    ledger.sh("proofline access keys tenant --rotate $alice");
     prompt("second");
     let found = ledger.sh(&format!(
         "proofline lineage --principal '{ISSUER} {DANA}' --depth 0 --purpose 'asked by {DANA}' \
@@ -100,7 +100,7 @@ async fn operator_commands_accept_the_address() {
 
 #[tokio::test]
 async fn without_a_key_only_cleartext_is_found() {
-    let ledger = Ledger::start();
+    let ledger = Ledger::without_leader_check();
     let lineage = format!("proofline lineage --principal '{ISSUER} {DANA}' --depth 0 --format csv");
     assert!(
         ledger
@@ -126,7 +126,7 @@ async fn without_a_key_only_cleartext_is_found() {
 
 #[test]
 fn self_approval_fails_under_either_spelling() {
-    let ledger = Ledger::start();
+    let ledger = Ledger::without_leader_check();
     ledger.activate("require_approval", r#"context.tool == "pay""#);
     let ask = |session: &str, subject: &str, options: &str| {
         ledger.append_with(

@@ -238,7 +238,8 @@ async fn tenant_sees_only_its_own_exceptions() {
     let covered = entries.find(|it| it.decision.as_ref().is_some_and(is_excepted));
     let (index, file) = (covered.unwrap().index.to_string(), kit.path("decision"));
     kit.text(&["evidence", "decision", "export", &index, "--out", &file]);
-    kit.text(&["evidence", "decision", "check", &file]);
+    let policy = kit.path("policy.txt");
+    kit.text(&["evidence", "decision", "check", &file, "--policy", &policy]);
     kit.text(&["replay"]);
 }
 
@@ -248,8 +249,10 @@ async fn exceptions_of_version_6_move_to_their_tenants_and_the_export_names_the_
     kit.activate(&["proofline", "coding-agents"]);
     except(&kit, "terraform destroy", "globex");
     except(&kit, "npm publish", "acme");
-    kit.sign_as_registrars(&["cluster", "upgrade"]);
-    except(&kit, "docker compose down -v", "globex");
+    kit.upgrade();
+    let terms = "--except terraform --tenant globex --days 1 --reason confidential";
+    let activate = format!("rules activate {terms}");
+    kit.sign_as_registrars(&Vec::from_iter(activate.split(' ')));
 
     let settings = RelaySettings {
         lines: CODING_MAPS,
@@ -260,7 +263,8 @@ async fn exceptions_of_version_6_move_to_their_tenants_and_the_export_names_the_
     let shown = relayed.kit.text(&["rules", "show"]);
     assert!(shown.contains("terraform destroy"), "{shown}");
 
-    let (warnings, _) = unpacked_pack(&relayed.kit);
+    let (warnings, pack) = unpacked_pack(&relayed.kit);
+    assert!(pack.contains("wanted by globex") && !pack.contains("confidential"));
     assert!(
         warnings.contains("exceptions of other tenants"),
         "{warnings}"

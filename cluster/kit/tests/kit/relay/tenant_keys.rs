@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf, process::Output};
 
 use proofline_cluster::{PlannedRelay, RelaySettings, TENANT};
-use proofline_kit::{Kit, REGISTRARS, Relay, expect, files, prelude::*, program};
+use proofline_kit::{Kit, Relay, expect, files, prelude::*, program};
 use serde_json::{Value, json};
 
 use super::RelayFixture;
@@ -107,9 +107,8 @@ async fn new_key_serves_only_once_a_registrar_has_listed_it() {
     let add = format!("--add {} --register {ALICE}", own_key.display());
     expect(&keys(kit, "admin", &add), 0, "a registrar");
     serve(&Relay::start(second), "b").await;
-    for session in ["a", "b"] {
-        expect(&trace_dana(kit), 0, &format!(" {session} "));
-    }
+    assert_eq!(pseudonyms(kit), 2);
+    expect(&trace_dana(kit), 0, "entries       4");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -185,8 +184,10 @@ async fn tenant_with_two_sets_keeps_running_and_is_told_to_merge_them() {
         "{answer}"
     );
 
-    let upgraded = kit.typed("admin", &format!("cluster upgrade {REGISTRARS}"));
-    expect(&upgraded, 0, "repeat the erasures and containments");
+    assert!(
+        kit.upgrade()
+            .contains("repeat the erasures and containments")
+    );
     second.restart();
     serve(&second, "d").await;
     expect(&trace_dana(kit), 4, "of collector second");

@@ -434,20 +434,18 @@ impl Ingest for FakeLedger {
         &self,
         _: Request<v1::GetCollectorHeadRequest>,
     ) -> Result<Response<v1::GetCollectorHeadResponse>, Status> {
-        self.call(|state| {
-            let (epoch, sequence) = state.last_place;
-            let last = state.last.map(|digest| v1::LaneHead {
-                epoch,
-                sequence,
-                digest: digest.as_bytes().to_vec(),
-            });
-            Ok(v1::GetCollectorHeadResponse {
-                epoch: state.epoch,
-                last,
-                closed: state.closed,
-                ..Default::default()
-            })
-        })
-        .map(Response::new)
+        let state = self.0.lock().unwrap();
+        let (epoch, sequence) = state.last_place;
+        let last = state.last.map(|digest| v1::LaneHead {
+            epoch,
+            sequence,
+            digest: digest.as_bytes().to_vec(),
+        });
+        Ok(Response::new(v1::GetCollectorHeadResponse {
+            epoch: state.epoch,
+            last,
+            closed: state.closed,
+            ..Default::default()
+        }))
     }
 }

@@ -7,11 +7,12 @@
 use proofline_privacy::PseudonymKey;
 use proofline_proto::{feature::Feature, v1};
 
-use crate::{KeyError, TenantFilter};
+use super::TenantFilter;
+use crate::keys::KeyError;
 
 /// What the ledger last said of the collector's tenant.
 #[derive(Clone)]
-pub(crate) struct LedgerKeys {
+pub(super) struct LedgerKeys {
     tenant: String,
     list: v1::PseudonymKeyList,
     takes_marks: bool,
@@ -96,7 +97,7 @@ impl TenantFilter {
         lacking_keys(&ledger.list, own.map_or(&[], |keys| keys))
     }
 
-    pub(crate) fn create_keys(&self, tenant: &str) -> Result<Vec<PseudonymKey>, KeyError> {
+    pub(super) fn create_keys(&self, tenant: &str) -> Result<Vec<PseudonymKey>, KeyError> {
         if !self.may_create_keys(tenant) {
             let path = self.keys.report(tenant)?.pseudonym.path;
             return Err(KeyError::Missing { path });
