@@ -44,6 +44,8 @@ pub(crate) struct Scenario {
     pub(crate) batch: usize,
     pub(crate) in_flight: usize,
     pub(crate) tls: Tls,
+    /// Whether the leader checks the events for secrets and addresses.
+    pub(crate) privacy_check: bool,
     pub(crate) rules: RuleMode,
     pub(crate) commitments: CommitmentMode,
     pub(crate) breadth: KeyDiversity,
@@ -57,6 +59,7 @@ impl Scenario {
         batch: 100,
         in_flight: 64,
         tls: Tls::Off,
+        privacy_check: true,
         rules: RuleMode::None,
         commitments: CommitmentMode::AsShipped,
         breadth: KeyDiversity::Narrow,
@@ -147,14 +150,16 @@ impl BenchOptions {
         Ok(RunningCluster {
             cluster: Cluster::found(plan, build).await?,
             collectors: AtomicUsize::new(0),
+            privacy_check: true,
             _directory: directory,
         })
     }
 
     pub(crate) async fn run(&self, scenario: Scenario) -> Result<Row> {
-        let running = self
+        let mut running = self
             .cluster_with(scenario.nodes, scenario.tls, scenario.commitments)
             .await?;
+        running.privacy_check = scenario.privacy_check;
         let client = running.client("admin")?;
         if scenario.rules == RuleMode::Pack {
             running.activate(&client, PACK).await?;
@@ -261,6 +266,7 @@ pub(crate) struct RunningCluster {
     pub(crate) cluster: Cluster,
     /// Registered so far.
     collectors: AtomicUsize,
+    privacy_check: bool,
     _directory: tempfile::TempDir,
 }
 
@@ -459,6 +465,16 @@ impl RunningCluster {
             no_history: false,
         });
         self.govern(admin, &["alice"], action).await?;
+
+        if !self.privacy_check {
+            let action = v1::command::Action::SetPrivacyCheck(v1::SetPrivacyCheck {
+                tenant_id: TENANT.to_owned(),
+                collector_id: name.to_owned(),
+                enabled: false,
+                reason: "a benchmark".to_owned(),
+            });
+            self.govern(admin, &["alice"], action).await?;
+        }
         Ok(key)
     }
 }

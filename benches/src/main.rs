@@ -97,6 +97,9 @@ enum Command {
         /// Use mutual TLS, also between the nodes
         #[arg(long)]
         tls: bool,
+        /// Switch the leader's check for secrets and addresses off
+        #[arg(long)]
+        no_privacy_check: bool,
         /// Activate the shipped rule pack first
         #[arg(long)]
         rules: bool,
@@ -268,6 +271,7 @@ async fn main() -> Result<()> {
             batch,
             in_flight,
             tls,
+            no_privacy_check,
             rules,
             no_commitments,
             commit_every,
@@ -297,6 +301,7 @@ async fn main() -> Result<()> {
                 batch,
                 in_flight,
                 tls,
+                privacy_check: !no_privacy_check,
                 rules,
                 commitments,
                 breadth,

@@ -75,6 +75,7 @@ pub(crate) async fn measure(
         batch: BATCH,
         in_flight: IN_FLIGHT,
         tls: Tls::Off,
+        privacy_check: true,
         rules,
         commitments,
         breadth,

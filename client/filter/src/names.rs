@@ -86,9 +86,10 @@ impl Names<'_> {
     }
 
     fn agent_id(&self, id: &str) -> Result<String, NameError> {
-        // The clear one goes first: a collector's registration may permit only that.
+        // The oldest goes first. A collector's registration may permit only the clear one, and a
+        // containment makes every spelling known.
         let spellings = self.filter.spellings(self.tenant, "", id)?;
-        let hidden = spellings.pseudonymous().iter().map(String::as_str);
+        let hidden = spellings.pseudonymous().iter().rev().map(String::as_str);
         for spelling in [id].into_iter().chain(hidden) {
             if self.binding("", spelling)?.agent_known {
                 return Ok(spelling.to_owned());

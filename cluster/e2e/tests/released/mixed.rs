@@ -79,8 +79,9 @@ impl Mixed {
 
     /// Tries to raise the log to the newest apply version, which may be a draft.
     pub(crate) fn raise_apply_version(&self) -> Said {
-        let line =
-            format!("cluster upgrade --to {APPLY_VERSION} --draft --signer ALICE --signer BOB");
+        let line = format!(
+            "cluster upgrade --to {APPLY_VERSION} --draft --yes --signer ALICE --signer BOB"
+        );
         self.run(&today("proofline"), &line)
     }
 

@@ -53,6 +53,10 @@ fn python(program: &Path, package: &Path) -> Command {
     let mut command = Command::new(program);
     command
         .env("PYTHONPATH", package.join("src"))
+        .env(
+            "PROOFLINE_GUARD",
+            proofline_kit::program("proofline-guard").get_program(),
+        )
         .env("PYTHONDONTWRITEBYTECODE", "1");
     command
 }

@@ -146,7 +146,7 @@ async fn use_shell_token(mixed: &Mixed, planned: PlannedRelay) {
         "access token-key register {key}.jwk --collector token-relay --issuer https://relay.example {REGISTRARS}"
     ));
     run(&format!(
-        "rules activate proofline coding-agents --tools claude-code --tools {map} --reason test {REGISTRARS}"
+        "rules activate proofline coding-agents --tools claude-code --tools {map} --yes --reason test {REGISTRARS}"
     ));
     let config = fs::read_to_string(&planned.config).unwrap();
     let with_key = config.replace(

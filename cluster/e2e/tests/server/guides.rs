@@ -1,5 +1,6 @@
 //! Runs the `sh` blocks of each guide as typed, in one shell, on the cluster that the last section
-//! of docs/start/tour.md starts. The README starts its own.
+//! of docs/start/tour.md starts. The README starts its own. Each guide runs a second time with a
+//! relay and profiles that were admitted as in production.
 //!
 //! A command must succeed. An HTML comment before a block adds an expectation:
 //! - `<!-- prints: TEXT -->`: the block's output contains the text.
@@ -21,6 +22,17 @@ use proofline_kit::in_checkout;
 pub(crate) const PRACTICE_HEADING: &str = "\n## A cluster for the guides\n";
 const BLOCK_END: &str = "=== end of block ===";
 const TIMEOUT_S: &str = "300";
+/// What a guide takes from the practice cluster, and its counterpart in `admitted.sh`.
+const ADMITTED_NAMES: [(&str, &str); 5] = [
+    ("--collector dev", "--collector app"),
+    ("--collector relay ", "--collector relay-1 "),
+    ("proofline.local/admin", "proofline.local/person/dave"),
+    ("ledger/clients/admin.toml", "dave/profile.toml"),
+    (
+        "\nproofline connect claude-code --yes",
+        "\nconnect_as_new_caller",
+    ),
+];
 
 #[derive(Default)]
 struct ShellBlock {
@@ -91,16 +103,32 @@ fn shown_output_must_be_printed_in_order() {
     assert!(!output_matches(shown, "DENY\nentry 12 of 14\n"));
 }
 
-fn run_guide(name: &str) {
+#[derive(PartialEq)]
+enum Setup {
+    Practice,
+    Admitted,
+}
+
+fn run_guide(name: &str, setup: &Setup) {
     let page = format!("docs/guides/{}.md", name.replace('_', "-"));
     let tutorial = read("docs/start/tour.md");
     let mut all = blocks(tutorial.split_once(PRACTICE_HEADING).unwrap().1);
-    let own = blocks(&read(&page));
+    let mut text = read(&page);
+    if *setup == Setup::Admitted {
+        text = ADMITTED_NAMES
+            .iter()
+            .fold(text, |text, (from, to)| text.replace(from, to));
+    }
+    let own = blocks(&text);
     assert!(
         own.iter().any(|block| !block.prints.is_empty()),
         "{page} expects no output of any command"
     );
     let stop = all.pop().unwrap().commands;
+    all.extend((*setup == Setup::Admitted).then(|| ShellBlock {
+        commands: include_str!("admitted.sh").to_owned(),
+        ..Default::default()
+    }));
     all.extend(own);
     run_blocks(&page, &all, &stop);
 }
@@ -189,8 +217,15 @@ macro_rules! guides {
     ($($name:ident)*) => {
         $(#[test]
         fn $name() {
-            run_guide(stringify!($name));
+            run_guide(stringify!($name), &Setup::Practice);
         })*
+
+        mod admitted {
+            $(#[test]
+            fn $name() {
+                super::run_guide(stringify!($name), &super::Setup::Admitted);
+            })*
+        }
 
         #[test]
         fn every_guide_is_run() {

@@ -56,7 +56,14 @@ async fn upgrade_needs_two_registrars_and_all_members() {
     world.cluster.start_all().await.unwrap();
 
     let signers = ["alice", "bob"].map(|name| world.signer(name));
-    let upgrade = ["upgrade", "--signer", &signers[0], "--signer", &signers[1]];
+    let upgrade = [
+        "upgrade",
+        "--yes",
+        "--signer",
+        &signers[0],
+        "--signer",
+        &signers[1],
+    ];
     for (to, advice) in [("7", "give --draft"), ("8", "upgrade `proofline`")] {
         let arguments = [&upgrade[..], &["--to", to]].concat();
         expect(&world.run("admin", &arguments), 2, advice);

@@ -290,7 +290,8 @@ async fn activation_names_the_relays_that_may_not_parse_it() {
     let rules = kit.write("own.cedar", proofline_kit::inputs::RULES);
     let activate = |map: &str| {
         let map = kit.write("shop.toml", map);
-        let line = format!("rules activate {rules} --tools {map} --reason {TENANT} {REGISTRARS}");
+        let line =
+            format!("rules activate {rules} --tools {map} --yes --reason {TENANT} {REGISTRARS}");
         let activated = kit.typed("admin", &line);
         expect(&activated, 0, "");
         told(&activated)

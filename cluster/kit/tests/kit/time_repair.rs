@@ -397,7 +397,7 @@ async fn version_3_can_contain_then_upgrade_and_repair() {
     );
     timeline
         .kit
-        .sign_as_registrars(&["cluster", "upgrade", "--reason", "to repair time"]);
+        .sign_as_registrars(&["cluster", "upgrade", "--yes", "--reason", "to repair time"]);
     // The relay must not learn of version 4, which describes a call in more detail, between a
     // request and its approved repeat.
     timeline.relay.restart();

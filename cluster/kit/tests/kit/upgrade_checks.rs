@@ -5,7 +5,7 @@ use std::{fs, process::Output};
 use proofline_kit::{Kit, REGISTRARS, expect, in_checkout, inputs::RULES, prelude::*, told};
 use serde_json::Value;
 
-const UPGRADE: &str = "cluster upgrade";
+const UPGRADE: &str = "cluster upgrade --yes";
 
 const VOLUME: &str = r#"@id("volume") @containment("deny") @severity("low")
 forbid(principal, action in Action::"intent", resource)

@@ -94,7 +94,7 @@ async fn window_hides_no_heir_without_link_keys() {
 #[tokio::test(flavor = "multi_thread")]
 async fn window_hides_no_heir_across_an_upgrade() {
     assert_heirs_are_followed(4, |scene| {
-        let upgrade = "cluster upgrade --to 5 --reason test";
+        let upgrade = "cluster upgrade --yes --to 5 --reason test";
         scene.stage.sign("alice, bob", upgrade);
     })
     .await;

@@ -118,7 +118,7 @@ async fn call_counts_once_across_an_upgrade() {
     check_totals(Kit::with_apply_version(4), |scene| {
         scene
             .stage
-            .sign("alice, bob", "cluster upgrade --reason test");
+            .sign("alice, bob", "cluster upgrade --yes --reason test");
     })
     .await;
 }

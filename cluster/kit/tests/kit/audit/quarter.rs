@@ -165,7 +165,7 @@ impl Quarter {
         if apply_version < 3 {
             let entry = self
                 .stage
-                .sign("alice, bob", "cluster upgrade --reason audits");
+                .sign("alice, bob", "cluster upgrade --yes --reason audits");
             self.keep("changes", format!("{entry}|ledger||alice, bob|audits"));
             self.upgrade = Some(entry);
         }

@@ -115,7 +115,7 @@ impl Stage {
         fs::write(self.path("own.cedar"), rules).unwrap();
         self.sign(
             "alice, bob",
-            &format!("rules activate ./own.cedar --reason {reason}"),
+            &format!("rules activate ./own.cedar --yes --reason {reason}"),
         )
     }
 

@@ -250,7 +250,7 @@ async fn exceptions_of_version_6_move_to_their_tenants_and_the_export_names_the_
     except(&kit, "terraform destroy", "globex");
     except(&kit, "npm publish", "acme");
     kit.upgrade();
-    let terms = "--except terraform --tenant globex --days 1 --reason confidential";
+    let terms = "--except terraform --tenant globex --days 1 --reason ticket-4711";
     let activate = format!("rules activate {terms}");
     kit.sign_as_registrars(&Vec::from_iter(activate.split(' ')));
 
@@ -264,7 +264,7 @@ async fn exceptions_of_version_6_move_to_their_tenants_and_the_export_names_the_
     assert!(shown.contains("terraform destroy"), "{shown}");
 
     let (warnings, pack) = unpacked_pack(&relayed.kit);
-    assert!(pack.contains("wanted by globex") && !pack.contains("confidential"));
+    assert!(pack.contains("wanted by globex") && !pack.contains("ticket-4711"));
     assert!(
         warnings.contains("exceptions of other tenants"),
         "{warnings}"

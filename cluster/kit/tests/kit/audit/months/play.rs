@@ -327,7 +327,7 @@ impl Play {
         }
     }
 
-    /// Asks to erase a contained session, or takes the oldest such request one step further.
+    /// Asks to erase a contained session, or releases the hold that such an order waits for.
     async fn advance_erasure(&mut self, tenant: &'static str) {
         let truth = self.truth(tenant).clone();
         let open = truth.erasures.iter().position(|it| it.erased_ns.is_none());
@@ -344,17 +344,14 @@ impl Play {
             return;
         };
 
-        let erase = |stage: &Stage, exit_code| {
-            let signers = "--signer alice=./keys/alice.key.pem --signer bob=./keys/bob.key.pem";
-            let line = format!(
-                "payload erase --session {session} --ground test --tenant {tenant} {signers}"
-            );
-            proofline_kit::expect(&stage.run("admin", &line), exit_code, "");
-        };
         self.truth(tenant).changes_ns.push(now_unix_ns());
         match open {
             None => {
-                erase(&self.stage, EXIT_DEFERRED);
+                let signers = "--signer alice=./keys/alice.key.pem --signer bob=./keys/bob.key.pem";
+                let line = format!(
+                    "payload erase --session {session} --ground test --tenant {tenant} {signers}"
+                );
+                proofline_kit::expect(&self.stage.run("admin", &line), EXIT_DEFERRED, "");
                 let child = format!("{session}-child");
                 let subject = if self.truth(tenant).children.contains(&child) {
                     format!("{session}, {child}")
@@ -365,11 +362,10 @@ impl Play {
                     session: session.clone(),
                     subject,
                     requested_ns: now_unix_ns(),
-                    hold_released_ns: None,
                     erased_ns: None,
                 });
             }
-            Some(open) if truth.erasures[open].hold_released_ns.is_none() => {
+            Some(open) => {
                 // Only containments place holds here, so both have the same numbers.
                 let release = v1::ReleaseHold {
                     hold_id: *id,
@@ -377,10 +373,6 @@ impl Play {
                 };
                 self.command(&["rita", "sam"], Action::ReleaseHold(release))
                     .await;
-                self.truth(tenant).erasures[open].hold_released_ns = Some(now_unix_ns());
-            }
-            Some(open) => {
-                erase(&self.stage, 0);
                 self.truth(tenant).erasures[open].erased_ns = Some(now_unix_ns());
             }
         }

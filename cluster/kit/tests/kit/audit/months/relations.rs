@@ -70,9 +70,10 @@ async fn across_ends(seed: u64, version: u32) {
     story.play(10).await;
     story.stage.kit.restart_ahead(std::time::Duration::ZERO);
     if version < 5 {
-        story
-            .stage
-            .sign("alice, bob", "cluster upgrade --to 5 --draft --reason test");
+        story.stage.sign(
+            "alice, bob",
+            "cluster upgrade --yes --to 5 --draft --reason test",
+        );
     }
     story.play(30).await;
 

@@ -106,7 +106,6 @@ pub(super) struct Erasure {
     /// The session, and its sub-agent if it had one.
     pub(super) subject: String,
     pub(super) requested_ns: u64,
-    pub(super) hold_released_ns: Option<u64>,
     pub(super) erased_ns: Option<u64>,
 }
 
@@ -401,10 +400,13 @@ impl Truth {
             it.requested_ns < month.end_ns
                 && it.erased_ns.is_none_or(|at_ns| at_ns >= month.start_ns)
         };
-        let row = |it: &Erasure| match (is_past(it.erased_ns), is_past(it.hold_released_ns)) {
-            (true, _) => format!("{}|erased", it.subject),
-            (false, true) => format!("{}|waits for a new command", it.subject),
-            (false, false) => format!("{}|waits for the hold", it.subject),
+        let row = |it: &Erasure| {
+            let state = if is_past(it.erased_ns) {
+                "erased"
+            } else {
+                "waits for the hold"
+            };
+            format!("{}|{state}", it.subject)
         };
         self.erasures.iter().filter(lasts).map(row).collect()
     }
