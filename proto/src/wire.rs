@@ -39,27 +39,25 @@ pub fn with_field(bytes: &[u8], number: u32, value: &impl Message) -> Vec<u8> {
 }
 
 /// Returns the path of the first string in the named message that `matches` accepts, such as
-/// `action_intent.tool.name`. `matches` gets a field's own name, and its text.
-pub fn find_text(
+/// `action_intent.tool.name`. `matches` gets a field's own name, and its content.
+pub fn find_text<'a>(
     message: &str,
-    bytes: &[u8],
-    matches: &impl Fn(&str, &str) -> bool,
+    bytes: &'a [u8],
+    matches: &mut impl FnMut(&str, &'a [u8]) -> bool,
 ) -> Option<String> {
     find_below(fields_of(message)?, bytes, matches, 0)
 }
 
-fn find_below(
+fn find_below<'a>(
     known: KnownFields,
-    mut bytes: &[u8],
-    matches: &impl Fn(&str, &str) -> bool,
+    mut bytes: &'a [u8],
+    matches: &mut impl FnMut(&str, &'a [u8]) -> bool,
     depth: u32,
 ) -> Option<String> {
     std::iter::from_fn(|| Field::take(&mut bytes)).find_map(|field| {
         let (_, name, ..) = field.definition(known)?;
         match field.kind(known) {
-            FieldKind::Text => {
-                matches(name, &String::from_utf8_lossy(field.content)).then(|| (*name).to_owned())
-            }
+            FieldKind::Text => matches(name, field.content).then(|| (*name).to_owned()),
             FieldKind::Message(inner) if depth < DEPTH_MAX => {
                 let below = find_below(inner, field.content, matches, depth + 1)?;
                 Some(format!("{name}.{below}"))

@@ -35,8 +35,7 @@ pub fn addresses(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns whether bytes have an `@` between two characters of an address, or an encoded one.
-#[must_use]
-pub fn may_occur_in(bytes: &[u8]) -> bool {
+pub(crate) fn may_occur_in(bytes: &[u8]) -> bool {
     let is_part =
         |byte: &u8| byte.is_ascii_alphanumeric() || !byte.is_ascii() || b"._%+-".contains(byte);
     bytes.windows(3).any(|three| {

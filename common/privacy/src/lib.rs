@@ -27,7 +27,7 @@ mod pseudonym;
 mod redact;
 mod text;
 
-pub use address::{addresses, has_address, may_occur_in as may_have_address};
+pub use address::{addresses, has_address};
 pub use digest::{DIGEST_BYTES, key_digests, may_have_digest, with_digest};
 pub use filter::{EventFilter, agent_ids, rename_agents, rename_initiator, session_ids};
 pub use payload::{PAYLOAD_BYTES_MAX, cut_text};

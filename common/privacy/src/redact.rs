@@ -88,6 +88,12 @@ impl Redactor {
         with_marks(text, masks)
     }
 
+    /// Returns whether [`Self::redact`] would change a text.
+    #[must_use]
+    pub fn has_secret(&self, text: &str) -> bool {
+        !self.find(text).is_empty() && self.redact(text) != text
+    }
+
     /// Replaces the secrets in all strings of a JSON value, and the values of members with names
     /// such as `password`.
     pub fn redact_json(&self, value: &mut serde_json::Value) {
@@ -115,8 +121,7 @@ impl Redactor {
     }
 
     /// Returns `false` if no rule can match anywhere in these bytes.
-    #[must_use]
-    pub fn may_match(&self, bytes: &[u8]) -> bool {
+    pub(crate) fn may_match(&self, bytes: &[u8]) -> bool {
         self.rule_sets().any(|rules| rules.may_match(bytes))
     }
 

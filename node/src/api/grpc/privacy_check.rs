@@ -5,7 +5,7 @@
 //! key. So the leader withholds such an event, and only its leaf, its length and the name of the
 //! field enter Raft. The state machine never runs the check, so its patterns may change freely.
 
-use std::sync::LazyLock;
+use std::{collections::HashSet, sync::LazyLock};
 
 use proofline_ledger::{ContentHash, TreeHash as _};
 use proofline_privacy::{Redactor, has_address};
@@ -25,9 +25,10 @@ pub(super) fn is_filtered(batch: &v1::Batch) -> bool {
 
 /// Returns the batch without the events that hold a secret or an address; `None` if it has none.
 pub(super) fn withhold(batch: &v1::Batch) -> Option<CheckedBatch> {
+    let mut harmless = HashSet::new();
     let withheld = (0..).zip(&batch.events).filter_map(|(offset, event)| {
         Some(WithheldEvent {
-            field: private_field(event)?,
+            field: private_field(event, &mut harmless)?,
             offset,
             leaf: ContentHash::leaf(event).0.to_vec(),
             bytes: event.len() as u64,
@@ -49,13 +50,17 @@ pub(super) fn withhold(batch: &v1::Batch) -> Option<CheckedBatch> {
     })
 }
 
-fn private_field(event: &[u8]) -> Option<String> {
-    if !proofline_privacy::may_have_address(event) && !REDACTOR.may_match(event) {
-        return None;
-    }
+/// `harmless` has the texts that were checked before: the events of a batch share most of theirs.
+fn private_field<'a>(event: &'a [u8], harmless: &mut HashSet<&'a [u8]>) -> Option<String> {
+    wire::find_text("Event", event, &mut |name, bytes| {
+        // A registrar has chosen the tenant's id, and the log has it already.
+        if name == "tenant_id" || harmless.contains(bytes) {
+            return false;
+        }
 
-    // A registrar has chosen the tenant's id, and the log has it already.
-    wire::find_text("Event", event, &|name, text| {
-        name != "tenant_id" && (has_address(text) || REDACTOR.redact(text) != text)
+        let text = String::from_utf8_lossy(bytes);
+        let is_private = has_address(&text) || REDACTOR.has_secret(&text);
+        harmless.extend((!is_private).then_some(bytes));
+        is_private
     })
 }
