@@ -410,7 +410,10 @@ fn log_key(path: &Path, has_others: bool) -> Result<LogKey, ConfigError> {
 }
 
 fn signing_key(path: &Path) -> Result<SigningKey, ConfigError> {
-    let pem = zeroize::Zeroizing::new(String::from_utf8_lossy(&read(path)?).into_owned());
+    let pem = zeroize::Zeroizing::new(
+        String::from_utf8_lossy(&proofline_proto::text_file::restore_text(read(path)?))
+            .into_owned(),
+    );
     SigningKey::from_pkcs8_pem(&pem).map_err(|_| ConfigError::Key {
         path: path.to_owned(),
     })

@@ -32,6 +32,8 @@ pub enum Readers {
 pub struct AtomicFile {
     file: File,
     temporary: PathBuf,
+    /// Whether it takes over the permissions of the file that it replaces.
+    inherits: bool,
 }
 
 impl AtomicFile {
@@ -43,6 +45,13 @@ impl AtomicFile {
             path.with_file_name(format!(".{}.{random:08x}.part", name.display())),
             readers,
         )
+    }
+
+    /// Like [`Self::create`], but a private file stays so whichever file it replaces.
+    pub fn create_export(path: &Path, readers: Readers) -> io::Result<Self> {
+        let mut file = Self::create(path, readers)?;
+        file.inherits = readers == Readers::Default;
+        Ok(file)
     }
 
     /// For the only writer of a file. The name is fixed, so crashes leave one stray file at most.
@@ -62,7 +71,11 @@ impl AtomicFile {
             std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
         }
         let file = options.write(true).create_new(true).open(&temporary)?;
-        Ok(Self { file, temporary })
+        Ok(Self {
+            file,
+            temporary,
+            inherits: true,
+        })
     }
 
     #[must_use]
@@ -72,7 +85,9 @@ impl AtomicFile {
 
     /// Moves the file to `path`, durably.
     pub fn finish(self, path: &Path, existing: IfExists) -> io::Result<()> {
-        if let (IfExists::Replaced, Ok(before)) = (existing, fs::metadata(path)) {
+        if let (IfExists::Replaced, Ok(before)) = (existing, fs::metadata(path))
+            && self.inherits
+        {
             self.file.set_permissions(before.permissions())?;
         }
         self.file.sync_all()?;
@@ -134,6 +149,19 @@ impl Drop for AtomicFile {
 /// # Errors
 /// Any I/O error; [`io::ErrorKind::AlreadyExists`] if the file exists and must be kept.
 pub fn write_file(path: &Path, bytes: &[u8], existing: IfExists) -> io::Result<()> {
+    write_export(path, bytes, existing, Readers::Default)
+}
+
+/// Like [`write_file`]. With [`Readers::Owner`], also a file that replaces a readable one is private.
+///
+/// # Errors
+/// As [`write_file`].
+pub fn write_export(
+    path: &Path,
+    bytes: &[u8],
+    existing: IfExists,
+    readers: Readers,
+) -> io::Result<()> {
     let is_stream =
         fs::metadata(path).is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
     if is_stream || path.starts_with("/dev") || path.starts_with("/proc") {
@@ -141,7 +169,7 @@ pub fn write_file(path: &Path, bytes: &[u8], existing: IfExists) -> io::Result<(
     }
 
     let path = &link_target(path);
-    AtomicFile::create(path, Readers::Default)?.finish_with(bytes, path, existing)
+    AtomicFile::create_export(path, readers)?.finish_with(bytes, path, existing)
 }
 
 /// Writes a file atomically and durably. Only its owner can read a new one.

@@ -1,10 +1,13 @@
 //! Reads the text files that people write, whichever editor saved them.
 
 use std::{
+    borrow::Cow,
     fs::File,
     io::{self, Read},
     path::Path,
 };
+
+use encoding_rs::{Encoding, UTF_8};
 
 /// Far above any rule set, tool map or configuration, and as large as the arguments of a call may
 /// be.
@@ -100,17 +103,10 @@ fn check_size(size: u64, limit: u64) -> io::Result<()> {
 }
 
 fn decode(bytes: &[u8]) -> Option<String> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| match bytes.as_chunks() {
-        (pairs, []) => char::decode_utf16(pairs.iter().copied().map(unit))
-            .map(Result::ok)
-            .collect::<Option<String>>(),
-        _ => None,
-    };
-    match bytes {
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xEF, 0xBB, 0xBF, rest @ ..] | rest => str::from_utf8(rest).ok().map(str::to_owned),
-    }
+    let (encoding, mark_bytes) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    let text =
+        encoding.decode_without_bom_handling_and_without_replacement(bytes.get(mark_bytes..)?);
+    text.map(Cow::into_owned)
 }
 
 #[cfg(test)]

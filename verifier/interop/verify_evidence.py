@@ -598,7 +598,7 @@ def main(arguments):
             not_checked: list[str] = []
             exit_code, _, why = verify(pathlib.Path(file).read_bytes(), Policy(pathlib.Path(policy).read_text()), not_checked=not_checked)
             print(json.dumps(why), *not_checked, sep="\n")
-            return exit_code
+            return 4 if exit_code == 0 and why == "incomplete" else exit_code
         case _:
             print(__doc__, file=sys.stderr)
             return 1

@@ -15,6 +15,9 @@ pub(crate) const NO_COVERAGE: &str =
 /// Name of the facts that say why an audit is not proven complete.
 pub(crate) const UNPROVEN: &str = "not proven";
 
+/// Name of the facts that list the payloads of a file.
+pub(crate) const PAYLOAD: &str = "payload";
+
 /// The facts that a brief report leaves out. They say neither what a file covers, nor a doubt.
 const DETAILS: [&str; 17] = [
     "agent",
@@ -60,6 +63,9 @@ pub struct Report {
     pub not_proven: Vec<NotProven>,
     /// Warnings for the reader.
     pub warnings: Vec<String>,
+    /// Whether a figure of an audit is not proven, although its period has ended.
+    pub(crate) figures_unproven: bool,
+    allows_incomplete: bool,
 }
 
 impl Report {
@@ -97,17 +103,29 @@ impl Report {
         Integrity::of(&self.checks)
     }
 
-    /// Returns the exit code of `proofline-verify`: that of the integrity, but 4 for an audit that
-    /// is not proven complete.
+    /// Returns the exit code of `proofline-verify`: that of the integrity, but 4 for a file that
+    /// is incomplete, or has a figure that is not proven.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         let is_unproven = self.facts.iter().any(|fact| fact.name == UNPROVEN);
-        if is_unproven {
+        let is_partial = self.completeness == Completeness::Incomplete || self.figures_unproven;
+        if is_unproven || (is_partial && !self.allows_incomplete) {
             Integrity::Undecided
         } else {
             self.integrity()
         }
         .exit_code()
+    }
+
+    /// Returns whether the file has payloads.
+    #[must_use]
+    pub fn has_payloads(&self) -> bool {
+        self.facts.iter().any(|fact| fact.name == PAYLOAD)
+    }
+
+    /// Accepts missing entries and unproven figures, unless the period of an audit is incomplete.
+    pub fn allow_incomplete(&mut self) {
+        self.allows_incomplete = true;
     }
 
     /// Makes the exit code 4 unless the file is proven to hold every entry within its scope.
@@ -142,6 +160,8 @@ impl From<Checklist> for Report {
             facts: Vec::new(),
             not_proven: checklist.not_proven,
             warnings: Vec::new(),
+            figures_unproven: false,
+            allows_incomplete: false,
         }
     }
 }

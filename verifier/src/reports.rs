@@ -46,8 +46,8 @@ impl FileReports {
             .unwrap_or(Integrity::Undecided)
     }
 
-    /// Returns the exit code of `proofline-verify`: that of the worst verdict, but at least 4 if an
-    /// audit is not proven complete.
+    /// Returns the exit code of `proofline-verify`: that of the worst verdict, but at least 4 if a
+    /// file is incomplete.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self.integrity() {

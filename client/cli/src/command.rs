@@ -37,9 +37,13 @@ use std::{cell::RefCell, ffi::OsString};
 use anyhow::Result;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use proofline_views::Connection;
+use proofline_views::{Connection, error::is_unserved};
 
-use crate::{arguments::GlobalOptions, exit::Exit, output::CommandOutput};
+use crate::{
+    arguments::GlobalOptions,
+    exit::{Exit, MissingLog},
+    output::CommandOutput,
+};
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -159,6 +163,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<CommandOutput> {
         Ok(connection)
     };
 
+    // A backup or an append that has failed must be retried, as exit code 5 asks.
+    let is_retried = matches!(command, Command::Cluster(_) | Command::Event(_));
     let output = match command {
         Command::Console(arguments) => console::run(arguments, connect).await,
         Command::Session(arguments) => session::run(arguments, &connect()?).await,
@@ -190,8 +196,18 @@ pub(crate) async fn run(arguments: Arguments) -> Result<CommandOutput> {
 
     // Whatever the command, a result that may lack something is no success.
     let is_incomplete = connected.iter().any(Connection::is_incomplete);
+    let output = output.map_err(|error| {
+        if is_unserved(&error) && !is_retried {
+            error.context(MissingLog)
+        } else {
+            error
+        }
+    });
     output.map(|output| match output.exit {
         Exit::Done if is_incomplete => output.with_exit(Exit::Undecided),
+        Exit::Unreachable if !is_retried && output.failure.as_ref().is_some_and(is_unserved) => {
+            output.with_exit(Exit::Undecided)
+        }
         _ => output,
     })
 }

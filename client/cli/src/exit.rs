@@ -45,6 +45,11 @@ pub(crate) enum Exit {
 #[error("{0}")]
 pub(crate) struct UsageError(pub(crate) &'static str);
 
+/// The cause is an ended log that nobody serves.
+#[derive(Debug, Error)]
+#[error("a log that this needs is not served")]
+pub(crate) struct MissingLog;
+
 /// Nothing has the given name.
 #[derive(Debug, Error)]
 #[error("{what}")]
@@ -91,6 +96,8 @@ impl Exit {
     pub(crate) fn of(error: &anyhow::Error) -> Self {
         if error.is::<UsageError>() {
             Self::Usage
+        } else if error.is::<MissingLog>() {
+            Self::Undecided
         } else {
             views::error::kind(error).into()
         }

@@ -2,7 +2,7 @@
 //! agent itself is not run.
 
 mod activity;
-mod credentials;
+pub(crate) mod credentials;
 mod editor;
 mod faults;
 mod hooks;

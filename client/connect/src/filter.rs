@@ -9,12 +9,14 @@
 
 mod calls;
 mod classifier;
+mod keys;
 mod maps;
 
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow};
 use proofline_filter::{NameError, TenantFilter, TenantKeys, exceeded_limit, truncate_event};
+use proofline_format::limits::EVENT_BYTES_MAX;
 use proofline_privacy::{EventFilter, PseudonymKey};
 use proofline_proto::{
     Reason,
@@ -26,12 +28,14 @@ use prost::Message as _;
 use self::{
     calls::{Calls, Stop},
     classifier::Classifier,
+    keys::KeyCheck,
     maps::{Freshness, Maps},
 };
 
 pub(crate) struct FilterService {
     collector_id: String,
     filter: TenantFilter,
+    keys: KeyCheck,
     maps: Maps,
     classifier: Classifier,
 }
@@ -42,6 +46,7 @@ impl FilterService {
         Ok(Self {
             collector_id: collector_id.to_owned(),
             filter: TenantFilter::new(keys),
+            keys: KeyCheck::new(collector_id),
             maps: Maps::open(collector_id, journals)?,
             classifier: Classifier::default(),
         })
@@ -83,6 +88,7 @@ impl FilterService {
         calls: &Calls,
     ) -> Result<(), Stop> {
         let has_arguments = |item: &FilterItem| item.content.iter().any(|it| it.name == ARGUMENTS);
+        self.keys.refresh(step, &self.filter, calls)?;
         if step == FilterStep::Propose {
             self.maps.refresh(Freshness::Current, calls)?;
         } else if items.iter().any(has_arguments) {
@@ -97,7 +103,9 @@ impl FilterService {
             // Classify before redacting: the maps need the real arguments.
             let read = self.classifier.read(step, &self.maps, &mut event, item);
             read.map_err(invalid)?;
-            self.filter.filter(&mut event)?;
+            if keys::prepare(&self.filter, &mut event)? {
+                self.filter.filter(&mut event)?;
+            }
 
             // An approver must see what a call does, so its arguments lose only certain secrets.
             let redactor = self.filter.redactor();
@@ -121,16 +129,19 @@ impl FilterService {
     }
 
     fn sign(&mut self, items: &mut [FilterItem], calls: &Calls) -> Result<(), Stop> {
-        // The ledger is reachable now, so learn the maps and its version for a time when it is not.
+        self.keys.refresh(FilterStep::Sign, &self.filter, calls)?;
+        // The ledger is reachable now, so learn the maps for a time when it is not.
         self.maps.refresh(Freshness::Seconds(60), calls)?;
 
         let mut wanted = Vec::new();
-        for item in items
-            .iter_mut()
-            .filter(|it| self.filter.may_change(&it.event))
-        {
+        let needs_look =
+            |event: &[u8]| self.filter.may_change(event) || v1::FilterMark::is_on(event);
+        for item in items.iter_mut().filter(|it| needs_look(&it.event)) {
             let mut event = v1::Event::decode(item.event.as_slice()).context("not an event")?;
-            let has_changed_text = self.filter.filter(&mut event)?;
+            // An event that is signed again may have another place in its batch.
+            let was_marked = event.filtered.take().is_some();
+            keys::prepare(&self.filter, &mut event)?;
+            let has_changed_text = self.filter.filter(&mut event)? || was_marked;
 
             let named = self
                 .filter
@@ -158,11 +169,18 @@ impl FilterService {
 
         wanted.sort_by(|one: &v1::LedgerCall, other| one.request.cmp(&other.request));
         wanted.dedup();
-        if wanted.is_empty() {
-            Ok(())
-        } else {
-            Err(Stop::Calls(wanted))
+        if !wanted.is_empty() {
+            return Err(Stop::Calls(wanted));
         }
+
+        // If the mark does not fit, the leader checks the batch itself.
+        if let Some((first, mark)) = items.first_mut().zip(self.filter.mark()) {
+            let marked = mark.added_to(&first.event);
+            if marked.len() <= EVENT_BYTES_MAX {
+                first.event = marked;
+            }
+        }
+        Ok(())
     }
 
     /// Compares a logged event with its repeat, apart from what differs between attempts.
@@ -186,7 +204,7 @@ impl FilterService {
             EventFilter::new(self.filter.redactor(), PseudonymKey::new([0; 32]))
                 .filter_new_names(event);
 
-            event.observed_unix_ns = 0;
+            (event.observed_unix_ns, event.filtered) = (0, None);
             event.payloads.iter_mut().for_each(|it| it.digest.clear());
             if first_maps != repeat_maps {
                 classifier::keep_call_only(event);

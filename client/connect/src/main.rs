@@ -55,8 +55,8 @@ enum Command {
     #[command(after_help = "Example:\n  \
         proofline-guard settings claude-code --relay https://relay.acme.example --program /usr/local/bin/proofline-guard")]
     Settings(SettingsArguments),
-    /// Print an access token for the running shell call of a coding agent. As kubectl's exec plugin, it
-    /// prints an ExecCredential
+    /// Print an access token for the running shell call of a coding agent. For Kubernetes, it prints an
+    /// ExecCredential
     #[command(
         after_help = "Exit code 1: the process belongs to no running, allowed call, or the relay gives no token.\n\n\
         Example:\n  vault write auth/jwt/login role=read jwt=\"$(proofline-guard credential vault)\""

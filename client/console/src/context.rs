@@ -1,6 +1,9 @@
 //! The console's shared state, and the context of one request: tenant, path and query parameters.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::SessionName;
@@ -50,6 +53,8 @@ pub(crate) struct RequestContext {
     pub(crate) flash: Flash,
     /// The id of the view that holds the page's data.
     pub(crate) view: String,
+    /// The person whom a display name in the address stands for, once the page has found them.
+    pub(crate) named_person: Arc<OnceLock<String>>,
 }
 
 impl RequestContext {
@@ -77,6 +82,7 @@ impl RequestContext {
             roles: ProfileRoles::default(),
             flash,
             view: String::new(),
+            named_person: Arc::default(),
         }
     }
 

@@ -116,6 +116,7 @@ impl RequestContext {
     pub(crate) async fn resolve(&self, kind: Dimension, typed: &str) -> Result<ResolvedName> {
         let mut people = Vec::new();
         let mut is_display_name = false;
+        let mut is_indexed = false;
         if kind == Dimension::Principal {
             let person = TypedPerson::new(self, typed, |name, typed| name == typed)?;
             is_display_name = !person.named.is_empty();
@@ -128,6 +129,7 @@ impl RequestContext {
                 })
                 .await;
 
+            is_indexed = found.get().is_some_and(|people| !people.is_empty());
             // An index that is behind may lack the exact name, or a second match.
             if is_display_name || found.coverage().is_some_and(|it| it.is_complete()) {
                 people.extend(found.get().into_iter().flatten().cloned());
@@ -141,14 +143,18 @@ impl RequestContext {
         if people.is_empty() || (has_bare && people.len() > 1 && !is_display_name) {
             // A query would put the display name into the log.
             ensure!(!is_display_name, "the index has no entry of {typed}");
-            return names::resolve(
+            let name = names::resolve(
                 &self.tenant,
                 kind,
                 typed,
                 self.matching(),
                 self.connection(),
             )
-            .await;
+            .await?;
+            if kind == Dimension::Principal && !is_indexed {
+                self.refuse_unknown_name(&name).await?;
+            }
+            return Ok(name);
         }
 
         // Under one issuer, several subjects are the pseudonyms and ids of one person.
@@ -173,7 +179,35 @@ impl RequestContext {
                 note: Some(note),
             });
         }
-        ResolvedName::choose(kind, typed, keys, matching)
+
+        let name = ResolvedName::choose(kind, typed, keys, matching)?;
+        if let (true, [key]) = (is_display_name, name.values.as_slice()) {
+            self.named_person.get_or_init(|| key.clone());
+        }
+        Ok(name)
+    }
+
+    /// Fails for a person who may have been typed by name, unless an entry has that text. A query or
+    /// a command would put it into the log, and this console may not have the directory that knows it.
+    pub(crate) async fn refuse_unknown_name(&self, person: &ResolvedName) -> Result<()> {
+        let names = self.display_names()?;
+        for key in &person.values {
+            let (_, subject) = names::split_person(key);
+            let lower = subject.to_lowercase();
+            let is_id = subject.contains(|it: char| it.is_ascii_digit() || "@:".contains(it))
+                && !subject.contains(char::is_whitespace)
+                && names
+                    .matching(|name| name.to_lowercase() == lower)
+                    .is_empty();
+            ensure!(
+                is_id
+                    || names::is_recorded(&self.tenant, person.dimension, key, self.connection())
+                        .await,
+                "no entry names the person \"{key}\". Give their id or e-mail address: the console finds \
+                 people by name only in its --people file"
+            );
+        }
+        Ok(())
     }
 
     /// Reads the filter in an address. Also returns what its names were taken as.

@@ -286,6 +286,11 @@ fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
         .query
         .without(&["view", "flash", "ledger"])
         .and("ledger", &at.connection().profile.origin);
+    // Another console may not know the name.
+    let shared = match at.named_person.get() {
+        Some(key) => shared.without(&["person"]).and("person", key),
+        None => shared,
+    };
 
     html! {
         span.live {

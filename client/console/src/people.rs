@@ -32,6 +32,7 @@ const PSEUDONYMS_CACHE_TTL: Duration = Duration::from_mins(5);
 #[derive(Default)]
 pub struct People {
     people: Vec<Person>,
+    nameless_lines: Vec<u64>,
     by_tenant: Mutex<HashMap<String, (Instant, Arc<DisplayNames>)>>,
 }
 
@@ -53,11 +54,17 @@ impl People {
         let people = read_text(path)
             .map_err(anyhow::Error::from)
             .and_then(|text| parse(&text));
-        Ok(Self {
-            people: people
-                .with_context(|| format!("cannot use the people in {}", path.display()))?,
-            ..Self::default()
-        })
+        people.with_context(|| format!("cannot use the people in {}", path.display()))
+    }
+
+    /// Says which rows were skipped, if any were. Directories list accounts without a name.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let first = self.nameless_lines.first()?;
+        let count = self.nameless_lines.len();
+        Some(format!(
+            "rows of people without a name are skipped: {count}, the first in line {first}"
+        ))
     }
 
     pub(crate) fn of_tenant(&self, tenant: &str, keys: &TenantKeys) -> Result<Arc<DisplayNames>> {
@@ -126,7 +133,7 @@ impl DisplayNames {
     }
 }
 
-fn parse(text: &str) -> Result<Vec<Person>> {
+fn parse(text: &str) -> Result<People> {
     // Excel understands a first line such as `sep=;`, and some exports write one.
     let (skipped, text) = text
         .split_once('\n')
@@ -165,7 +172,7 @@ fn parse(text: &str) -> Result<Vec<Person>> {
         );
     };
 
-    let mut people = Vec::new();
+    let mut file = People::default();
     let mut seen = HashMap::new();
     for record in reader.records() {
         let record = record?;
@@ -190,8 +197,6 @@ fn parse(text: &str) -> Result<Vec<Person>> {
             record.iter().skip(headings.len()).all(str::is_empty),
             "line {line} has more cells than the first row: put quotes around a name with a comma"
         );
-        ensure!(!person.name.is_empty(), "line {line} has no name");
-        ensure!(!person.ids.is_empty(), "line {line} has no id");
         ensure!(
             !person
                 .ids
@@ -200,6 +205,11 @@ fn parse(text: &str) -> Result<Vec<Person>> {
                 .any(|value| value.contains('\n')),
             "line {line} has a quote that is not closed"
         );
+        if person.name.is_empty() {
+            file.nameless_lines.push(line);
+            continue;
+        }
+        ensure!(!person.ids.is_empty(), "line {line} has no id");
 
         for id in &person.ids {
             let (earlier, name) = seen
@@ -210,10 +220,10 @@ fn parse(text: &str) -> Result<Vec<Person>> {
                 "lines {earlier} and {line} give {id:?} different names"
             );
         }
-        people.push(person);
+        file.people.push(person);
     }
 
-    Ok(people)
+    Ok(file)
 }
 
 #[cfg(test)]
@@ -228,7 +238,7 @@ mod tests {
             "ID\tFull name\tE-mail\n\n00u7\tReyes, Dana",
         ] {
             assert_eq!(
-                parse(text).unwrap(),
+                parse(text).unwrap().people,
                 [Person {
                     name: "Reyes, Dana".to_owned(),
                     issuer: String::new(),
@@ -244,7 +254,6 @@ mod tests {
             ("", "must name the columns"),
             ("00u7,Dana\n", "but it is \"00u7,Dana\""),
             ("id,name\n1,Ada\n2,Reyes, Dana\n", "line 3 has more cells"),
-            ("sep=,\nid,name\n1\n", "line 3 has no name"),
             ("id,name\n,Ada\n", "line 2 has no id"),
             ("id,name\n1,\"Ada\n2,Dana\n", "line 2 has a quote"),
             (
@@ -252,15 +261,24 @@ mod tests {
                 "lines 2 and 3 give \"1\" different names",
             ),
         ] {
-            let error = parse(text).unwrap_err().to_string();
+            let error = parse(text).err().unwrap().to_string();
             assert!(error.contains(says), "{error}");
         }
     }
 
     #[test]
+    fn nameless_row_is_skipped_with_a_warning() {
+        let file = parse("sep=,\nid,name\n1\n2,Ada\n3,\n").unwrap();
+        assert_eq!(file.people.len(), 1);
+        assert!(file.warning().unwrap().ends_with("2, the first in line 3"));
+    }
+
+    #[test]
     fn names_are_scoped_to_their_issuer() {
         let names = DisplayNames::new(
-            &parse("id,name,issuer\n1,Ada,\n1,Dana,okta\n2,Omar,okta\n").unwrap(),
+            &parse("id,name,issuer\n1,Ada,\n1,Dana,okta\n2,Omar,okta\n")
+                .unwrap()
+                .people,
             &[],
         );
         let found = [("okta", "1"), ("entra", "1"), ("entra", "2")]

@@ -3,7 +3,7 @@
 
 mod passkey;
 
-use std::{fs, sync::Mutex, time::Duration};
+use std::{sync::Mutex, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use maud::{Markup, html};
@@ -55,7 +55,7 @@ fn signer(at: &RequestContext) -> Result<&SignerKey> {
         "the profile names no operator: start the console with --signer OPERATOR=KEYFILE",
     )?;
     let pem = Zeroizing::new(
-        fs::read_to_string(&signer.file)
+        proofline_client::read_text(&signer.file)
             .with_context(|| format!("cannot read {}", signer.file.display()))?,
     );
 

@@ -162,7 +162,7 @@ impl TenantKeys {
             line,
         };
         let lines = (1..)
-            .zip(text.trim_start_matches('\u{feff}').lines().map(str::trim))
+            .zip(text.lines().map(str::trim))
             .filter(|(_, line)| !line.is_empty());
         let parse = |(number, line)| {
             hex::decode(line)

@@ -59,8 +59,12 @@ func BenchmarkFilter(b *testing.B) {
 	f := must(startFilter(&profile{path: filepath.Join(dir, "profile.toml")}, dir, nil))
 	defer f.close()
 
-	// Its request for the tool maps counts as failed.
-	failed := must(f.exchange(&pb.FilterRequest{Step: pb.FilterStep_FILTER_STEP_SIGN})).Calls
+	// An empty response answers each of its requests.
+	sign := &pb.FilterRequest{Step: pb.FilterStep_FILTER_STEP_SIGN}
+	for calls := must(f.exchange(sign)).Calls; len(calls) > 0; calls = must(f.exchange(sign)).Calls {
+		calls[0].Response = []byte{}
+		sign.Calls = append(sign.Calls, calls[0])
+	}
 
 	for _, batch := range []int{1, 100} {
 		for _, value := range []string{"clean", "password=Xk7secret9z"} {
@@ -69,8 +73,8 @@ func BenchmarkFilter(b *testing.B) {
 				event.TenantId = "acme"
 				items := slices.Repeat([]*pb.FilterItem{{Event: must(proto.Marshal(event))}}, batch)
 				for b.Loop() {
-					recorded := must(f.exchange(&pb.FilterRequest{Step: pb.FilterStep_FILTER_STEP_RECORD, Items: items}))
-					must(f.exchange(&pb.FilterRequest{Step: pb.FilterStep_FILTER_STEP_SIGN, Items: recorded.Items, Calls: failed}))
+					recorded := must(f.exchange(&pb.FilterRequest{Step: pb.FilterStep_FILTER_STEP_RECORD, Items: items, Calls: sign.Calls}))
+					must(f.exchange(&pb.FilterRequest{Step: pb.FilterStep_FILTER_STEP_SIGN, Items: recorded.Items, Calls: sign.Calls}))
 				}
 				b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N*batch), "µs/event")
 			})

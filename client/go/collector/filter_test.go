@@ -40,6 +40,11 @@ func (f *filter) kill(next string) {
 func TestOutageLeavesNoSecretInTheJournal(t *testing.T) {
 	l := startLedger(t)
 	l.inject(outage)
+	keys := filepath.Join(filepath.Dir(l.profile), "tenant-keys", "acme")
+	wantError(t, os.MkdirAll(keys, 0o700), nil)
+	for _, name := range []string{"pseudonym.key", "digest.key"} {
+		wantError(t, os.WriteFile(filepath.Join(keys, name), bytes.Repeat([]byte("7"), 64), 0o600), nil)
+	}
 	c := l.open()
 	wantError(t, errorOf(c.Append(ended(), access, Prompt("run PGPASSWORD="+password+" psql"))), ErrPending)
 

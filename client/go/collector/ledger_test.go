@@ -172,6 +172,10 @@ func (l *fakeLedger) Append(_ context.Context, request *pb.AppendRequest) (*pb.A
 	return response, nil
 }
 
+func (l *fakeLedger) GetCollectorHead(context.Context, *pb.GetCollectorHeadRequest) (*pb.GetCollectorHeadResponse, error) {
+	return &pb.GetCollectorHeadResponse{ApplyVersion: 7, Registration: &pb.RegisterCollector{TenantId: "acme"}}, nil
+}
+
 func (l *fakeLedger) GetRules(context.Context, *pb.GetRulesRequest) (*pb.GetRulesResponse, error) {
 	return &pb.GetRulesResponse{ApplyVersion: 6}, nil
 }

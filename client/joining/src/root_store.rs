@@ -436,7 +436,7 @@ impl RootStore {
 }
 
 fn read(directory: &Path, name: &str) -> Result<String> {
-    fs::read_to_string(directory.join(name))
+    proofline_client::read_text(directory.join(name))
         .with_context(|| format!("{} has no {name}", directory.display()))
 }
 

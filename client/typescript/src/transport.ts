@@ -94,7 +94,7 @@ export class Endpoint {
     let token = this.#token;
     try {
       if (typeof token === "object")
-        token = readFileSync(token.file, "utf8").trim();
+        token = readText(token.file).trim();
     } catch (error) {
       const message = `the token cannot be read (${messageOf(error)})`;
       return Response.failure(UNREACHABLE, message, { retry: true });
@@ -203,4 +203,11 @@ function parseObject(json: string): JsonObject | undefined {
   } catch {
     return undefined;
   }
+}
+
+/** Reads UTF-8, or the UTF-16 that PowerShell writes. */
+function readText(file: string): string {
+  const saved = readFileSync(file);
+  const isUtf16 = saved[0] === 0xff && saved[1] === 0xfe;
+  return new TextDecoder(isUtf16 ? "utf-16le" : "utf-8").decode(saved);
 }

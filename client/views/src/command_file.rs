@@ -61,9 +61,9 @@ impl CommandFile {
     }
 
     pub fn parse(bytes: &[u8]) -> Result<Self> {
-        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-        let document: Value =
-            serde_json::from_slice(bytes).context("this is not a command file")?;
+        let saved =
+            proofline_client::read_text_from(bytes).context("this is not a command file")?;
+        let document: Value = serde_json::from_str(&saved).context("this is not a command file")?;
         let text = |name: &str| document.get(name).and_then(Value::as_str);
         ensure!(
             text("schema") == Some(SCHEMA),

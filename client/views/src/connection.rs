@@ -136,6 +136,15 @@ impl Connection {
         self.is_incomplete.load(Ordering::Relaxed)
     }
 
+    /// Records that a result goes on without an ended log. Returns `true`, for the readers that ask
+    /// whether they may.
+    pub(crate) fn skip_log(&self, log: u32) -> bool {
+        self.mark_incomplete(&format!(
+            "nobody serves log {log}: see `proofline cluster logs list`"
+        ));
+        true
+    }
+
     /// Records that a result may be incomplete. The first cause is shown as a warning.
     pub(crate) fn mark_incomplete(&self, cause: &str) {
         if !self.is_incomplete.swap(true, Ordering::Relaxed) {

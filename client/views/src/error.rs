@@ -58,6 +58,13 @@ pub fn is_unknown_session(error: &anyhow::Error) -> bool {
     })
 }
 
+/// Returns the log for lack of which a read has failed.
+pub(crate) fn unserved_log(error: &anyhow::Error) -> Option<u32> {
+    let refusal = call_error(error).and_then(CallError::refusal);
+    let refusal = refusal.filter(|it| it.reason == Reason::LogNotHere)?;
+    refusal.number("log")?.try_into().ok()
+}
+
 /// Returns whether a read failed because nobody serves its log.
 pub fn is_unserved(error: &anyhow::Error) -> bool {
     let refusal = call_error(error).and_then(CallError::refusal);

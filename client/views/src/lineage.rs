@@ -30,7 +30,7 @@ pub use self::{
     query::{Window, WindowBound, default_export_scope, key, principal_key, target_key},
     result::{Completeness, LineageLine, QueryResult, QuerySummary},
 };
-use crate::{basis::WithBasis, connection::Connection, json::Decimal, names};
+use crate::{basis::WithBasis, connection::Connection, error::unserved_log, json::Decimal, names};
 
 const PAGE_ENTRIES: u32 = 500;
 
@@ -279,6 +279,9 @@ async fn read_pages(
     }
 
     let mut walk = walk.finish().context("the ledger's answer has no page")?;
+    if let Some(log) = walk.missing_log {
+        connection.skip_log(log);
+    }
     walk.segments.retain(LogSegment::is_one_of_several);
     let reports = connection.client.loss_reports_of(&walk).await?;
 
@@ -308,7 +311,24 @@ pub(crate) async fn listed_entries(
     window: &Window,
     connection: &Connection,
 ) -> Result<(Vec<LogEntry>, QueryResult)> {
-    let (mut entries, result) = entries(keys, window, connection).await?;
+    // Only a query by keys goes on without an ended log by itself.
+    let mut window = window.clone();
+    let (mut entries, result) = loop {
+        let read = entries(keys.clone(), &window, connection).await;
+        let missing = read.as_ref().err().and_then(unserved_log);
+        let Some(log) = missing.filter(|log| *log < connection.client.newest_log()) else {
+            break read?;
+        };
+
+        let after = logs::first(log + 1);
+        if matches!(window.from, Some(WindowBound::Index(from)) if from >= after)
+            || matches!(window.to, Some(WindowBound::Index(to)) if to <= after)
+        {
+            break read?;
+        }
+        connection.skip_log(log);
+        window.from = Some(WindowBound::Index(after));
+    };
     let query = &result.summary.question;
     let starts: BTreeSet<_> = query.starts.iter().cloned().collect();
     entries.retain(|entry| {

@@ -349,6 +349,18 @@ fn spell(dimension: Dimension, typed: &str, keys: &[PseudonymKey]) -> Vec<String
     }
 }
 
+/// Returns whether an entry has exactly this name, as far as a node can say.
+pub async fn is_recorded(
+    tenant: &str,
+    dimension: Dimension,
+    name: &str,
+    connection: &Connection,
+) -> bool {
+    !in_log(tenant, dimension, vec![name.to_owned()], connection)
+        .await
+        .is_empty()
+}
+
 /// Returns those of the names that an entry has. The log does not record this lookup.
 async fn in_log(
     tenant: &str,

@@ -183,6 +183,9 @@ pub async fn search(
     };
 
     let counts = last.counts.ok_or_else(|| broken("it has no counts"))?;
+    if last.ended_logs_skipped {
+        connection.mark_incomplete("the node does not serve an ended log of the period");
+    }
 
     let result = SearchResult {
         proven: false,

@@ -110,7 +110,13 @@ pub async fn list(
         Some(filter) => {
             matching(tenant, filter, limit.saturating_add(1), &client, connection).await?
         }
-        None => client.sessions(tenant, limit.saturating_add(1)).await?,
+        None => {
+            client
+                .served_sessions(tenant, limit.saturating_add(1), |log| {
+                    connection.skip_log(log)
+                })
+                .await?
+        }
     };
 
     // One more than the limit was requested, to learn whether the list goes on.
@@ -147,7 +153,10 @@ pub async fn detail(
         size,
         rejected,
         rejected_unknown,
-    } = connection.client.session(name).await?;
+    } = connection
+        .client
+        .served_session(name, |log| connection.skip_log(log))
+        .await?;
 
     // Later logs are not searched for rejections.
     let has_later_log = summary.sealed && logs::log_of(size.0) < connection.client.newest_log();
@@ -201,7 +210,10 @@ async fn matching(
         .collect();
     if people.iter().all(|(issuer, _)| issuer.is_empty()) {
         let filter = translate(tenant, typed.clone(), connection).await?;
-        return newest(tenant, &filter, limit, client).await;
+        return newest(tenant, &filter, limit, client, |log| {
+            connection.skip_log(log)
+        })
+        .await;
     }
 
     let mut all = Vec::new();
@@ -212,7 +224,10 @@ async fn matching(
             ..typed.clone()
         };
         let filter = translate(tenant, filter, connection).await?;
-        let (found, covered) = newest(tenant, &filter, usize::MAX, client).await?;
+        let (found, covered) = newest(tenant, &filter, usize::MAX, client, |log| {
+            connection.skip_log(log)
+        })
+        .await?;
 
         size = size.min(covered);
         all.extend(found.into_iter().filter(|it| {
@@ -247,7 +262,7 @@ pub async fn translate(
 pub async fn issuers(tenant: &str, connection: &Connection) -> Result<BTreeSet<String>> {
     let listed = connection
         .client
-        .sessions(tenant, SESSIONS_SAMPLED)
+        .served_sessions(tenant, SESSIONS_SAMPLED, |_| true)
         .await?
         .0;
     let newest = newest(
@@ -255,6 +270,7 @@ pub async fn issuers(tenant: &str, connection: &Connection) -> Result<BTreeSet<S
         &v1::SessionFilter::default(),
         NEWEST_SAMPLED,
         &connection.client,
+        |_| true,
     )
     .await?
     .0;

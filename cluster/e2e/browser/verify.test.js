@@ -73,7 +73,7 @@ test("every vector gets the verdict and the checks of the native verifier, witho
     ]);
     const native = spawnSync(
       `${process.env.PROOFLINE_PROGRAMS}/proofline-verify`,
-      [vector.file, ...options],
+      [vector.file, "--allow-incomplete", ...options],
       { cwd: VECTORS, encoding: "utf8" },
     );
     const shown = await drop([

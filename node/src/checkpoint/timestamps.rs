@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs, io,
+    io,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -138,7 +138,7 @@ impl TimestampsEntry {
 }
 
 fn read_roots(path: PathBuf) -> Result<TimestampRoots, TimestampConfigError> {
-    match fs::read(&path) {
+    match proofline_proto::text_file::read_evidence(&path) {
         Ok(file) => {
             TimestampRoots::parse(&file).map_err(|error| TimestampConfigError::Roots(path, error))
         }
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn invalid_settings_name_their_problem() {
         let directory = tempfile::tempdir().unwrap();
-        fs::write(directory.path().join("empty.pem"), "").unwrap();
+        std::fs::write(directory.path().join("empty.pem"), "").unwrap();
         let problem = |table: &str| {
             let entry: TimestampsEntry = toml::from_str(table).unwrap();
             entry.load(directory.path()).unwrap_err().to_string()

@@ -92,10 +92,7 @@ impl KeyDirectory<'_> {
         let name = format!("{id}.secret");
         if self.0.join(&name).exists() && !self.0.join(format!("{id}{KEY_SUFFIX}")).exists() {
             let text = self.read(&name)?;
-            let encoded = text
-                .trim_start_matches('\u{feff}')
-                .trim()
-                .strip_prefix("whsec_");
+            let encoded = text.trim().strip_prefix("whsec_");
             let secret = encoded
                 .and_then(|text| {
                     base64::prelude::BASE64_STANDARD_NO_PAD
@@ -124,12 +121,7 @@ impl KeyDirectory<'_> {
     /// error repeats it.
     pub(super) fn slack_url(&self, webhook: &Webhook) -> Result<Zeroizing<String>, String> {
         let name = format!("{}.url", webhook.key_id);
-        let url = Zeroizing::new(
-            self.read(&name)?
-                .trim_start_matches('\u{feff}')
-                .trim()
-                .to_owned(),
-        );
+        let url = Zeroizing::new(self.read(&name)?.trim().to_owned());
         let is_registered = url
             .strip_prefix(&webhook.endpoint)
             .is_some_and(|path| path.len() > 1 && path.starts_with('/'));
@@ -187,7 +179,7 @@ impl KeyDirectory<'_> {
         if fs::metadata(&path).map_err(failed)?.len() > FILE_BYTES_MAX {
             return Err(format!("{name} is too long"));
         }
-        fs::read_to_string(&path)
+        proofline_proto::text_file::read_text(&path)
             .map(Zeroizing::new)
             .map_err(failed)
     }

@@ -87,8 +87,8 @@ impl TimestampRoots {
         let malformed =
             |_| TimestampError::Malformed("expected certificates in PEM, or one in DER".to_owned());
 
-        let text = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file);
-        let mut roots = CertificateDer::pem_slice_iter(text)
+        let text = proofline_proto::text_file::restore_text(file.to_vec());
+        let mut roots = CertificateDer::pem_slice_iter(&text)
             .collect::<Result<Vec<_>, _>>()
             .map_err(|error| TimestampError::Malformed(error.to_string()))?;
         if roots.is_empty() {

@@ -298,7 +298,7 @@ pub(super) fn of_payloads(payloads: &PayloadList) -> Vec<Fact> {
     let more = (more > 0).then(|| format!("{more} more"));
     named
         .chain(more)
-        .map(|value| fact("payload", value))
+        .map(|value| fact(crate::report::PAYLOAD, value))
         .collect()
 }
 

@@ -95,6 +95,8 @@ impl AuditFile<'_> {
         }
         self.describe(&mut report, &audit, &summary);
         self.add_extent(&mut report, &audit, summary.unproven);
+        report.figures_unproven = report.completeness == Completeness::Complete
+            && audit.figures().iter().any(|figure| !figure.is_proven);
         if released.is_some() {
             add_corrections(&mut report, &audit, &summary.figures);
         }

@@ -427,3 +427,13 @@ fn unreadable_file_replaces_an_older_report() {
         );
     }
 }
+
+#[test]
+fn incomplete_evidence_exits_4_unless_it_is_allowed() {
+    let cut = ["cut.evidence.zip", "--policy", POLICY];
+    assert_eq!(run(&cut).status.code(), Some(4));
+
+    let allowed = run(&[cut.as_slice(), &["--allow-incomplete"]].concat());
+    assert_eq!(allowed.status.code(), Some(0));
+    assert!(stdout(&allowed).contains("completeness: incomplete"));
+}

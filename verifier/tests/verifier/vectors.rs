@@ -353,7 +353,10 @@ fn binary_matches_the_vector_index() {
                 command.args([format!("--{}", option.replace('_', "-")), file.to_owned()]);
             }
         }
-        let output = command.args(["--output", "json"]).output().unwrap();
+        let output = command
+            .args(["--output", "json", "--allow-incomplete"])
+            .output()
+            .unwrap();
         let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         if let Some(difference) = difference(vector, output.status.code(), &report) {
             differences.push(format!(

@@ -77,6 +77,9 @@ pub(crate) struct AuditArguments {
     /// Replace an existing file
     #[arg(long)]
     force: bool,
+    /// End with exit code 0 even if a figure is not proven
+    #[arg(long)]
+    allow_incomplete: bool,
     /// Reason for the export: recorded in the log with your identity
     #[arg(
         long = "reason",
@@ -118,6 +121,7 @@ pub(super) async fn run(
         payloads: arguments.payloads,
         force: arguments.force,
         empty_is_fine: true,
+        allow_incomplete: arguments.allow_incomplete,
         consistent_with: arguments.consistent_with,
         report: arguments.report,
         timestamp_roots: arguments.timestamp_roots,

@@ -184,6 +184,12 @@ fn options(arguments: ConsoleArguments, mut connection: Connection) -> Result<Co
             .as_deref()
             .map(People::read)
             .transpose()?
+            .inspect(|people| {
+                people
+                    .warning()
+                    .iter()
+                    .for_each(|it| errln!("warning: {it}"))
+            })
             .unwrap_or_default(),
         connection,
         tenant: arguments.tenant,

@@ -1,7 +1,5 @@
 //! `proofline search`
 
-use std::io::Read as _;
-
 use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_proto::content::ContentKind;
@@ -123,17 +121,11 @@ pub(super) async fn run(
     Ok(CommandOutput::new(render(&found), found))
 }
 
-/// Reads the text without a byte-order mark or a final line break.
+/// Reads the text without a final line break.
 fn read_text() -> Result<String> {
-    let mut text = String::new();
-    std::io::stdin()
-        .take(2 * TEXT_BYTES_MAX as u64)
-        .read_to_string(&mut text)
+    let text = proofline_client::read_text_from(std::io::stdin())
         .context("cannot read the text from standard input")?;
-    Ok(text
-        .trim_start_matches('\u{feff}')
-        .trim_end_matches(['\r', '\n'])
-        .to_owned())
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 fn render(found: &SearchResult) -> String {

@@ -1,6 +1,7 @@
 //! Looks for standing credentials, with which an agent's shell needs no access token.
 
-use std::{env, fs, io::ErrorKind, path::PathBuf};
+use proofline_proto::text_file::read_text;
+use std::{env, io::ErrorKind, path::PathBuf};
 
 use super::Check;
 use crate::agent::home;
@@ -39,17 +40,10 @@ pub(super) fn check(audiences: &[String]) -> Check {
         Err(error) => return Check::warning(NAME, format!("Not checked: {error:#}")),
     };
 
-    // The usual file stays in reach, whichever the variable names.
-    let named = env::var_os("KUBECONFIG").unwrap_or_default();
-    let mut configs: Vec<_> = env::split_paths(&named).collect();
-    configs.push(home.join(".kube/config"));
-    configs.sort();
-    configs.dedup();
-
     let files = FILES.iter().map(|name| home.join(name));
     let paths = files
         .filter(|path| path.exists())
-        .chain(configs.into_iter().filter(may_have_credential));
+        .chain(kubeconfigs().into_iter().filter(may_have_credential));
     let variables = VARIABLES.iter().filter(|it| env::var_os(it).is_some());
     let found: Vec<_> = paths
         .map(|path| path.display().to_string())
@@ -67,10 +61,20 @@ pub(super) fn check(audiences: &[String]) -> Check {
     Check::warning(NAME, detail)
 }
 
+/// Returns the files that `KUBECONFIG` names, and the usual one, which stays in reach all the same.
+pub(crate) fn kubeconfigs() -> Vec<PathBuf> {
+    let named = env::var_os("KUBECONFIG").unwrap_or_default();
+    let mut configs: Vec<_> = env::split_paths(&named).collect();
+    configs.extend(home().map(|home| home.join(".kube/config")));
+    configs.sort();
+    configs.dedup();
+    configs
+}
+
 /// A file that this user cannot open is out of the agent's reach too.
 fn may_have_credential(kubeconfig: &PathBuf) -> bool {
-    match fs::read(kubeconfig) {
-        Ok(bytes) => has_credential(&String::from_utf8_lossy(&bytes).replace('\0', "")),
+    match read_text(kubeconfig) {
+        Ok(text) => has_credential(&text),
         Err(error) => !matches!(
             error.kind(),
             ErrorKind::NotFound | ErrorKind::PermissionDenied

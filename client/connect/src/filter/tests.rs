@@ -10,6 +10,8 @@ const DANA: &str = "dana@acme.example";
 struct Fixture {
     service: FilterService,
     known_agents: Vec<String>,
+    /// `None` in an outage.
+    head: Option<v1::GetCollectorHeadResponse>,
     _directory: TempDir,
 }
 
@@ -41,6 +43,14 @@ impl Fixture {
         Self {
             service: FilterService::new(&profile, "gateway", directory.path()).unwrap(),
             known_agents: Vec::new(),
+            head: Some(v1::GetCollectorHeadResponse {
+                registration: Some(v1::RegisterCollector {
+                    tenant_id: "acme".to_owned(),
+                    ..Default::default()
+                }),
+                apply_version: 7,
+                ..Default::default()
+            }),
             _directory: directory,
         }
     }
@@ -57,7 +67,9 @@ impl Fixture {
                 return response;
             }
             for mut call in response.calls {
-                if !call.may_fail {
+                if call.method.ends_with("Head") {
+                    call.response = self.head.as_ref().map(|head| head.encode_to_vec());
+                } else if !call.may_fail {
                     let asked = v1::GetSessionBindingRequest::decode(&*call.request).unwrap();
                     let binding = v1::GetSessionBindingResponse {
                         agent_known: self.known_agents.contains(&asked.agent_id),
@@ -258,13 +270,6 @@ fn unknown_field_is_refused_with_its_position() {
 #[test]
 fn repeat_of_an_unfiltered_event_is_the_same() {
     let mut fixture = Fixture::new();
-    let note = |value: &str| {
-        let annotation = v1::Annotation {
-            value: value.to_owned(),
-            ..Default::default()
-        };
-        item(&event(Body::Annotation(annotation)), &[])
-    };
     let (_, repeat) = fixture.run(FilterStep::Record, note(DANA));
 
     assert!(
@@ -277,4 +282,60 @@ fn repeat_of_an_unfiltered_event_is_the_same() {
             .respond(FilterStep::Compare, vec![note("kim@acme.example"), repeat])
             .same
     );
+}
+
+fn note(value: &str) -> FilterItem {
+    let annotation = v1::Annotation {
+        value: value.to_owned(),
+        ..Default::default()
+    };
+    item(&event(Body::Annotation(annotation)), &[])
+}
+
+#[test]
+fn only_the_first_event_of_a_batch_has_the_mark() {
+    let mut fixture = Fixture::new();
+    let (_, signed_before) = fixture.run(FilterStep::Sign, note(DANA));
+    let signed = fixture.respond(FilterStep::Sign, vec![note("a"), signed_before]);
+
+    let marks = signed
+        .items
+        .iter()
+        .map(|it| decode(&it.event).unwrap().filtered);
+    let key_lengths: Vec<_> = marks.map(|mark| Some(mark?.pseudonym_key.len())).collect();
+    assert_eq!(key_lengths, [Some(4), None]);
+}
+
+#[test]
+fn collector_without_the_tenants_keys_names_the_file() {
+    let mut fixture = Fixture::new();
+    let list = &mut fixture.head.as_mut().unwrap().pseudonym_keys;
+    list.get_or_insert_default().used_before_list = true;
+
+    assert_eq!(
+        fixture.respond(FilterStep::Record, vec![note("a")]).error,
+        ""
+    );
+    let refused = fixture.respond(FilterStep::Record, vec![note(DANA)]);
+    assert!(
+        refused.error.contains("tenant-keys/acme/pseudonym.key"),
+        "{refused:?}"
+    );
+}
+
+#[test]
+fn event_of_an_outage_without_keys_is_filtered_before_its_signature() {
+    let mut fixture = Fixture::new();
+    let head = fixture.head.take();
+    let (_, recorded) = fixture.run(FilterStep::Record, note(DANA));
+    assert_ne!(
+        fixture
+            .respond(FilterStep::Sign, vec![recorded.clone()])
+            .error,
+        ""
+    );
+
+    fixture.head = head;
+    let (signed, _) = fixture.run(FilterStep::Sign, recorded);
+    assert!(!format!("{signed:?}").contains(DANA));
 }

@@ -179,7 +179,7 @@ review_token_sha256 = "{hashlib.sha256(REVIEWER.encode()).hexdigest()}"
 
     def add_admission_webhook(self) -> None:
         root = base64.b64encode(CERTIFICATE.read_bytes()).decode()
-        webhook = from_manual("ValidatingWebhookConfiguration").replace('/TOKEN"', f'/{REVIEWER}", caBundle: {root}')
+        webhook = from_manual("ValidatingWebhookConfiguration").replace('/admit"', f'/admit", caBundle: {root}')
         Client(ADMIN).create(WEBHOOKS, webhook)
 
     def replace_it_with_authorization_webhook(self) -> None:

@@ -43,7 +43,7 @@ def setUpModule() -> None:
     (HOME / ".profile").write_text(f"PATH={os.environ['PATH']}")
     (PROJECT / "report.sh").write_text(READ)
     (PROJECT / "tidy.sh").write_text("kubectl delete configmap prices")
-    (PROJECT / "hold.sh").write_text("proofline-guard credential k8s > held\nuntil test -e finished; do sleep 0.2; done\n")
+    (PROJECT / "hold.sh").write_text("proofline-guard credential k8s --format plain > held\nuntil test -e finished; do sleep 0.2; done\n")
 
     lab = Lab([type(it).__name__ for it in AGENTS])
     os.environ["KUBECONFIG"] = str(LAB / "kubeconfig")

@@ -138,6 +138,7 @@ impl Screen for DecideScreen {
                 view.connection(),
             )
             .await?;
+            view.refuse_unknown_name(&name).await?;
             view.update(|screen| screen.notes.extend(name.note.clone()));
             if proofline_client::has_address(&target.id) {
                 let lacking = views::names::lacking_keys(&view.tenant, view.connection()).await?;

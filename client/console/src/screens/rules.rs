@@ -133,10 +133,8 @@ impl Screen for RulesScreen {
     }
 }
 
-fn as_text(file: &[u8]) -> Result<&str> {
-    Ok(std::str::from_utf8(file)
-        .context("the file is not UTF-8 text")?
-        .trim_start_matches('\u{feff}'))
+fn as_text(file: &[u8]) -> Result<String> {
+    proofline_client::read_text_from(file).context("the file cannot be read")
 }
 
 fn is_report(file: &[u8]) -> bool {
@@ -146,7 +144,7 @@ fn is_report(file: &[u8]) -> bool {
 async fn simulation(at: &RequestContext, file: &[u8]) -> Result<WithBasis<SimulationReport>> {
     if is_report(file) {
         let report: SimulationReport =
-            serde_json::from_str(as_text(file)?).context("the file is not a simulation report")?;
+            serde_json::from_str(&as_text(file)?).context("the file is not a simulation report")?;
         ensure!(
             report.origin == at.connection().profile.origin,
             "the report is about another ledger, {}",
@@ -155,7 +153,7 @@ async fn simulation(at: &RequestContext, file: &[u8]) -> Result<WithBasis<Simula
         return Ok(at.connection().reported(report));
     }
 
-    let set = RuleSet::parse(as_text(file)?)
+    let set = RuleSet::parse(&as_text(file)?)
         .map_err(|problems| anyhow!(format_problems("the file", &problems)))?;
     let simulated =
         views::rules::simulation::simulate_recent(&set, at.connection(), |_, _| ()).await?;

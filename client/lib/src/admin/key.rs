@@ -10,6 +10,7 @@ use std::{
 use ed25519_dalek::{SigningKey, pkcs8::KeypairBytes};
 use pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _};
 use proofline_proto::durable::{self, IfExists};
+use proofline_proto::text_file::read_text;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
@@ -144,7 +145,7 @@ pub fn read_key_with(
     if is_locked(&pem) {
         pem = unlock_key(&pem, &passphrase()?)?;
     }
-    SigningKey::from_pkcs8_pem(trim_pem(&pem)).map_err(|source| KeyFileError::Form {
+    SigningKey::from_pkcs8_pem(pem.trim()).map_err(|source| KeyFileError::Form {
         path: path.to_owned(),
         source,
     })
@@ -164,14 +165,7 @@ pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
             mode,
         });
     }
-    Ok(Zeroizing::new(
-        fs::read_to_string(path).map_err(unreadable)?,
-    ))
-}
-
-/// Removes what an editor may have added around a key, without copying it.
-pub(crate) fn trim_pem(pem: &str) -> &str {
-    pem.trim_start_matches('\u{feff}').trim()
+    Ok(Zeroizing::new(read_text(path).map_err(unreadable)?))
 }
 
 const LOCKED: &str = "ENCRYPTED PRIVATE KEY";
@@ -189,7 +183,7 @@ pub fn is_locked(pem: &str) -> bool {
 /// [`KeyFileError::Passphrase`] when `pem` is not a key.
 pub fn lock_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>, KeyFileError> {
     let (_, plain) =
-        pkcs8::SecretDocument::from_pem(trim_pem(pem)).map_err(|_| KeyFileError::Passphrase)?;
+        pkcs8::SecretDocument::from_pem(pem.trim()).map_err(|_| KeyFileError::Passphrase)?;
     let key = pkcs8::PrivateKeyInfoRef::try_from(plain.as_bytes())
         .map_err(|_| KeyFileError::Passphrase)?;
     let locked = key
@@ -206,7 +200,7 @@ pub fn lock_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>, KeyFil
 /// [`KeyFileError::Passphrase`].
 pub fn unlock_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>, KeyFileError> {
     let (_, locked) =
-        pkcs8::SecretDocument::from_pem(trim_pem(pem)).map_err(|_| KeyFileError::Passphrase)?;
+        pkcs8::SecretDocument::from_pem(pem.trim()).map_err(|_| KeyFileError::Passphrase)?;
     let key = pkcs8::EncryptedPrivateKeyInfoRef::try_from(locked.as_bytes())
         .map_err(|_| KeyFileError::Passphrase)?;
     let plain = key

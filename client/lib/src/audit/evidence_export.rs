@@ -85,7 +85,7 @@ impl Client {
         }
 
         let mut walk = self.walk(policy, query, order.request.clone()).await?;
-        let mut file = EvidenceFile::create(&order.out)?;
+        let mut file = EvidenceFile::create(&order.out, order.payloads.readers())?;
         let mut all = BTreeMap::<u32, LogDependencies>::new();
         let mut found = BTreeSet::new();
         let (mut pages, mut list_pages) = (0, 0);

@@ -76,6 +76,17 @@ pub enum IncludePayloads {
     Yes,
 }
 
+impl IncludePayloads {
+    /// Returns who may read the file: content is for its owner alone.
+    #[must_use]
+    pub const fn readers(self) -> Readers {
+        match self {
+            Self::Yes => Readers::Owner,
+            Self::No => Readers::Default,
+        }
+    }
+}
+
 /// The members so far, and their list for the manifest.
 #[derive(Clone)]
 pub(super) struct EvidenceFile<W> {
@@ -86,10 +97,9 @@ pub(super) struct EvidenceFile<W> {
 
 impl EvidenceFile<AtomicFile> {
     /// Creates a temporary file next to `path`.
-    pub(super) fn create(path: &Path) -> Result<Self, EvidenceExportError> {
-        let archive = ArchiveWriter::new(
-            AtomicFile::create(path, Readers::Default).map_err(file_error(path))?,
-        );
+    pub(super) fn create(path: &Path, readers: Readers) -> Result<Self, EvidenceExportError> {
+        let archive =
+            ArchiveWriter::new(AtomicFile::create_export(path, readers).map_err(file_error(path))?);
         Ok(Self {
             path: path.to_owned(),
             archive,

@@ -48,6 +48,8 @@ pub struct WalkSummary {
     pub segments: Vec<LogSegment>,
     /// Where a limit or a log that is not served has cut the walk.
     pub gap: Option<String>,
+    /// With a gap: the first log that nobody serves.
+    pub missing_log: Option<u32>,
     /// Where the chosen depth stopped it.
     pub depth_note: Option<String>,
     /// The logs that ended in a loss within the window, or where links and outcomes were read.
@@ -367,6 +369,7 @@ impl Walk {
             summary,
             segments,
             gap: None,
+            missing_log: None,
             depth_note: None,
             query: None,
         });
@@ -400,6 +403,10 @@ impl Walk {
         walk.gap = result
             .summarize(&mut walk.summary, &mut walk.segments)
             .map(|gap| gap + cause);
+        walk.missing_log = walk
+            .gap
+            .as_ref()
+            .and(self.fetcher.unserved.first().copied());
 
         let loss_logs = &passed_losses(&walk.segments) | &result.loss_logs;
         walk.earlier_loss_logs = &walk.loss_logs - &loss_logs;

@@ -17,7 +17,7 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use super::key_set::{RSA_EXPONENT, token_key};
-use crate::admin::key::{KeyFileError, generate_rsa_key, read_pem, trim_pem, write_pem};
+use crate::admin::key::{KeyFileError, generate_rsa_key, read_pem, write_pem};
 
 /// A token key that cannot be made, read or used.
 #[derive(Debug, Error)]
@@ -76,7 +76,7 @@ impl TokenSigningKey {
     }
 
     fn parse(pem: &str) -> Option<Self> {
-        let (_, der) = pkcs8::SecretDocument::from_pem(trim_pem(pem)).ok()?;
+        let (_, der) = pkcs8::SecretDocument::from_pem(pem.trim()).ok()?;
         let der = der.as_bytes();
 
         let curve = &ECDSA_P256_SHA256_FIXED_SIGNING;

@@ -13,6 +13,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from ._text import read_text
+
 # Added to the time that the relay may take, before a request counts as timed out.
 GRACE_S = 2.0
 # The error code of a request that got no valid response.
@@ -82,7 +84,7 @@ class Endpoint:
         token = self.token
         if isinstance(token, Path):
             try:
-                token = token.read_text(encoding="utf-8-sig").strip()
+                token = read_text(token).strip()
             except (OSError, UnicodeDecodeError) as error:
                 message = f"the token in {self.token} cannot be read ({error})"
                 return Response.failure(UNREACHABLE, message, retry=True)

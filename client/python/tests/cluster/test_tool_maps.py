@@ -1,12 +1,20 @@
 """The collector with the tool maps that registrars have activated."""
 
 import json
+import shutil
 import uuid
 
 import pytest
 from local_cluster import Cluster, event_of
 
-from proofline.collector import ARGUMENTS, Collector, InvalidEvent, Pending, Session
+from proofline.collector import (
+    ARGUMENTS,
+    Collector,
+    ConfigError,
+    InvalidEvent,
+    Pending,
+    Session,
+)
 from proofline.v1 import event_pb2 as pb
 
 MAP = """
@@ -38,6 +46,8 @@ def cluster(tmp_path_factory):
     try:
         cluster.start(1)
         activate(cluster, MAP)
+        keys = cluster.directory / "clients/tenant-keys"
+        shutil.copytree(keys, cluster.profile.with_name("tenant-keys"))
         yield cluster
     finally:
         cluster.stop()
@@ -62,8 +72,20 @@ def refund(collector, session, amount):
     return collector.propose(call(session, "refund"), json.dumps({"amount": amount}))
 
 
+def test_collector_without_the_keys_names_the_file(cluster, session):
+    profile = cluster.profile.with_name("keyless.toml")
+    profile.write_text('tenant_keys = "none"\n' + cluster.profile.read_text())
+
+    with Collector(profile, lane=1) as collector:
+        with pytest.raises(ConfigError, match=r"none/acme/pseudonym\.key is missing"):
+            refund(collector, session, 1)
+        assert not (profile.parent / "none").exists()
+
+
 def test_limit_applies(collector, session):
-    assert refund(collector, session, 80).allowed
+    allowed = refund(collector, session, 80)
+    assert allowed
+    assert len(allowed.receipt.event.filtered.pseudonym_key) == 4
     assert refund(collector, session, 1_200).receipt.verdict == pb.VERDICT_DENY
 
 

@@ -41,7 +41,11 @@ def child(collector):
 
 @pytest.mark.short_deadline
 def test_outage_leaves_no_secret_in_the_journal(ledger, collector):
-    for method in ("GetRules", "GetSessionBinding", "OpenLane"):
+    keys = ledger.profile.parent / "tenant-keys/acme"
+    keys.mkdir(parents=True)
+    for name in ("pseudonym.key", "digest.key"):
+        (keys / name).write_text("7" * 64)
+    for method in ("GetCollectorHead", "GetRules", "GetSessionBinding", "OpenLane"):
         ledger.drop_requests(method)
     with pytest.raises(Pending):
         collector.append(EVENT, CONTENT)

@@ -115,6 +115,16 @@ def test_bad_profile_is_refused(ledger, old, new, message):
         Collector(ledger.profile)
 
 
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_files_that_windows_saved_are_read(ledger, encoding):
+    for name in ("profile.toml", "key.pem", "ledger.policy"):
+        file = ledger.profile.with_name(name)
+        file.write_bytes(file.read_text().replace("\n", "\r\n").encode(encoding))
+
+    with Collector(ledger.profile) as collector:
+        assert collector.append(intent({"uri": "mailto:fay@acme.example"})).proof
+
+
 def test_key_that_others_may_read_is_refused(ledger):
     ledger.profile.with_name("key.pem").chmod(0o644)
     with pytest.raises(ConfigError, match="chmod 600"):

@@ -38,7 +38,7 @@ const NDJSON: &str = "application/x-ndjson";
 type RelayState = State<Arc<Relay>>;
 
 /// Returns each path with its handler.
-pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 16] {
+pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 17] {
     [
         ("/v1/ask", post(authorize)),
         ("/v1/ask/{id}", get(wait_for_approval)),
@@ -57,6 +57,7 @@ pub(crate) fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 16] {
             get(issuers::discovery),
         ),
         ("/issuers/{tenant}/jwks.json", get(issuers::keys)),
+        ("/issuers/{tenant}/admit", post(review::admit)),
         ("/issuers/{tenant}/review", post(review::answer)),
         ("/issuers/{tenant}/review/{token}", post(review::answer)),
     ]

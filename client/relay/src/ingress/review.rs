@@ -26,7 +26,6 @@ const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
 #[derive(Deserialize)]
 pub(super) struct ReviewPath {
     tenant: String,
-    /// An admission webhook cannot be given a header without a flag of the API server.
     token: Option<String>,
 }
 
@@ -62,15 +61,53 @@ pub(super) async fn answer(
     let reviewing = async {
         let token = path.token.as_deref().or_else(|| bearer_of(&headers));
         let tenant = authenticate(&relay, &path.tenant, token)?;
-        let review = serde_json::from_slice(&body)
-            .map_err(|error| ApiError::new(ErrorCode::Invalid, error.to_string()))?;
+        decide(tenant, parse(&body)?).await
+    };
+    respond(reviewing.await)
+}
+
+/// The admission webhook. It takes no token: the API server could have one only in the address, which
+/// its errors show to the agent. The id of the access token is the secret, as only its holder and
+/// the log's readers know it, and the answer is about nothing else.
+pub(super) async fn admit(
+    State(relay): State<Arc<Relay>>,
+    Path(tenant): Path<String>,
+    body: Bytes,
+) -> Response<Body> {
+    let reviewing = async {
+        let (tenant, _) = reviewing_tenant(&relay, &tenant)?;
+        let review = Review {
+            spec: None,
+            ..parse(&body)?
+        };
         decide(tenant, review).await
     };
+    respond(reviewing.await)
+}
 
-    match reviewing.await {
+fn parse(body: &[u8]) -> Result<Review, ApiError> {
+    serde_json::from_slice(body)
+        .map_err(|error| ApiError::new(ErrorCode::Invalid, error.to_string()))
+}
+
+fn respond(review: Result<Value, ApiError>) -> Response<Body> {
+    match review {
         Ok(review) => response(StatusCode::OK, &review),
         Err(problem) => problem.into_http_response(),
     }
+}
+
+/// Returns a tenant that answers webhooks, and the digest of its token.
+fn reviewing_tenant<'a>(
+    relay: &'a Relay,
+    tenant: &str,
+) -> Result<(&'a Tenant, &'a String), ApiError> {
+    let tenant = relay.tenants.get(tenant).map(Arc::as_ref);
+    let expected = tenant.and_then(|it| it.registration.config.review_token_sha256.as_ref());
+    tenant.zip(expected).ok_or_else(|| {
+        let message = "this relay has no such tenant with a `review_token_sha256`";
+        ApiError::new(ErrorCode::NotFound, message)
+    })
 }
 
 fn authenticate<'a>(
@@ -78,13 +115,7 @@ fn authenticate<'a>(
     tenant: &str,
     token: Option<&str>,
 ) -> Result<&'a Tenant, ApiError> {
-    let tenant = relay.tenants.get(tenant);
-    let expected = tenant.and_then(|it| it.registration.config.review_token_sha256.as_ref());
-    let (tenant, expected) = tenant.zip(expected).ok_or_else(|| {
-        let message = "this relay has no such tenant with a `review_token_sha256`";
-        ApiError::new(ErrorCode::NotFound, message)
-    })?;
-
+    let (tenant, expected) = reviewing_tenant(relay, tenant)?;
     if token.is_some_and(|it| hex::encode(Sha256::digest(it)).eq_ignore_ascii_case(expected)) {
         return Ok(tenant);
     }

@@ -153,6 +153,9 @@ impl WaitingErasures {
 
         let quick = connection.with_short_timeout();
         let (requests, unserved) = quick.client.erasure_requests(tenant, PURPOSE).await?;
+        for log in &unserved {
+            connection.skip_log(*log);
+        }
         Ok(Self {
             waiting_erasures: requests.waiting().map(WaitingErasure::from).collect(),
             waiting_erasures_unknown: unserved

@@ -7,6 +7,8 @@ use proofline_client::Client;
 use proofline_proto::{logs, v1};
 use proofline_verifier::TreeSize;
 
+use crate::error::is_unserved;
+
 /// A pagination cursor. Like an entry index, it encodes a log and a position in it.
 #[derive(Clone, Copy, Debug)]
 struct SessionCursor(u64);
@@ -50,12 +52,14 @@ impl SessionCursor {
     }
 }
 
-/// Returns the first `limit` sessions, and the tree size that the result covers.
+/// Returns the first `limit` sessions, and the tree size that the result covers. An ended log that
+/// nobody serves is left out, if `skips` agrees.
 pub async fn newest(
     tenant: &str,
     filter: &v1::SessionFilter,
     limit: usize,
     client: &Client,
+    skips: impl Fn(u32) -> bool,
 ) -> Result<(Vec<v1::SessionSummary>, TreeSize)> {
     let mut found = Vec::<v1::SessionSummary>::new();
     let mut positions = BTreeMap::new();
@@ -65,9 +69,17 @@ pub async fn newest(
     while let Some(cursor) = next
         && found.len() < limit
     {
-        let (page, following) = cursor
+        let log = logs::log_of(cursor.0);
+        let (page, following) = match cursor
             .page(tenant, filter, limit - found.len(), client)
-            .await?;
+            .await
+        {
+            Err(error) if size.is_some() && is_unserved(&error) && skips(log) => {
+                next = log.checked_sub(1).map(logs::first).map(SessionCursor);
+                continue;
+            }
+            page => page?,
+        };
         next = following;
         size = size.or(Some(page.size));
 

@@ -106,13 +106,14 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         "proofline-connect",
         &[
             "proofline-filter",
+            "proofline-format",
             "proofline-http",
             "proofline-oidc",
             "proofline-privacy",
             "proofline-proto",
             "proofline-tools",
         ],
-        &["proofline-format"],
+        &[],
     ),
     (
         "proofline-oidc",

@@ -51,7 +51,7 @@ struct RuleTable {
 }
 
 pub(super) fn parse(file_text: &str) -> Result<RuleSet, PatternError> {
-    let file: PatternFile = toml::from_str(file_text.trim_start_matches('\u{feff}'))?;
+    let file: PatternFile = toml::from_str(file_text)?;
     let tables = file
         .rules
         .into_iter()

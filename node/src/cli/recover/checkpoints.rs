@@ -10,6 +10,7 @@ use std::{
 use proofline_ledger::{
     EntryIndex, Frontier, Hash, LogHash, LogTree, TreeHash as _, TreeSize, entry, listing, signed,
 };
+use proofline_proto::text_file::restore_text;
 use proofline_proto::{
     logs,
     v1::{self, command::Action},
@@ -127,9 +128,7 @@ impl KnownCheckpoints {
 
     /// Takes a checkpoint, or each one in a file of held checkpoints.
     fn add_file(&mut self, state: &StateDb, path: &Path) -> Result<(), NodeError> {
-        let text = String::from_utf8_lossy(&read(path)?)
-            .trim_start_matches('\u{feff}')
-            .replace("\r\n", "\n");
+        let text = String::from_utf8_lossy(&restore_text(read(path)?)).replace("\r\n", "\n");
         let source = path.display().to_string();
         let Ok(held) = serde_json::from_str(&text) else {
             return self.add(state, &source, format!("{}\n", text.trim()).into_bytes());

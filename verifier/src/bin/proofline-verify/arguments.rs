@@ -19,7 +19,7 @@ Exit codes:
   3  a file is proven wrong
   4  nothing is proven wrong, but a file could not be decided:
      a key, a registration or a format version is missing, or the file cannot be read;
-     or an audit pack, or the evidence for a control, is verified but not proven complete;
+     or a file is verified, but is incomplete or has a figure that is not proven;
      or --require-complete is given, and a file is not proven complete;
      or --require-time is given, and the time is in doubt";
 
@@ -71,6 +71,10 @@ pub(crate) struct Arguments {
     /// End with exit code 4 unless each file is proven to hold every entry within its scope
     #[arg(long)]
     pub(crate) require_complete: bool,
+    /// End with exit code 0 even if entries are missing, or a figure is not proven. An audit pack with
+    /// an incomplete period still gives 4
+    #[arg(long, conflicts_with = "require_complete")]
+    pub(crate) allow_incomplete: bool,
     /// In a terminal, print the whole report, as a file or a pipe gets it
     #[arg(long)]
     pub(crate) details: bool,

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Parser as _;
+use proofline_proto::durable::{IfExists, Readers, write_export};
 use proofline_proto::text_file::{read_evidence, read_lines};
 use proofline_verifier::{
     ConsistencyProof, FileReports, HeldCheckpoint, HtmlReport, Integrity, KeyError, Policy,
@@ -129,7 +130,7 @@ fn print(
             (None, Ok(file)) => match &arguments.out_dir {
                 Some(directory) => {
                     let (report, files) = HtmlReport::unpack(&name, &file, policy, held);
-                    write_all(directory, files)?;
+                    write_all(directory, files, readers_of([&report]))?;
                     report
                 }
                 None => verify(&file, policy, held),
@@ -143,6 +144,9 @@ fn print(
 
         if arguments.require_time {
             report.require_time();
+        }
+        if arguments.allow_incomplete {
+            report.allow_incomplete();
         }
         if arguments.require_complete {
             report.require_complete();
@@ -165,7 +169,8 @@ fn print(
     }
 
     if let (Some(path), Some(page)) = (&arguments.report, page.render()) {
-        fs::write(path, page)?;
+        let readers = readers_of(reports.files().iter().map(|file| &file.report));
+        write_export(path, page.as_bytes(), IfExists::Replaced, readers)?;
     }
     Ok(reports)
 }
@@ -180,13 +185,22 @@ fn create_empty(directory: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn write_all(directory: &Path, files: Vec<(String, Vec<u8>)>) -> io::Result<()> {
+fn write_all(directory: &Path, files: Vec<(String, Vec<u8>)>, readers: Readers) -> io::Result<()> {
     for (name, content) in files {
         let path = directory.join(name);
         fs::create_dir_all(path.parent().unwrap_or(directory))?;
-        fs::write(path, content)?;
+        write_export(&path, &content, IfExists::Replaced, readers)?;
     }
     Ok(())
+}
+
+/// What is made of a file with payloads shows their content, so it is private.
+fn readers_of<'a>(reports: impl IntoIterator<Item = &'a Report>) -> Readers {
+    if reports.into_iter().any(Report::has_payloads) {
+        Readers::Owner
+    } else {
+        Readers::Default
+    }
 }
 
 fn timestamp_roots(path: &Path) -> anyhow::Result<TimestampRoots> {

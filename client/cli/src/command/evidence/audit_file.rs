@@ -1,7 +1,8 @@
 //! Fetches, verifies and writes an audit pack, or the evidence for one control.
 
 use anyhow::{Context as _, Result};
-use proofline_client::{AuditRequest, write_file};
+use proofline_client::AuditRequest;
+use proofline_proto::durable::write_export;
 use proofline_proto::{clock, v1};
 use proofline_verifier::{Audit, FileReport, HeldCheckpoint, HtmlReport, Integrity, verify_audit};
 use proofline_views::{Connection, HeldSizes};
@@ -11,7 +12,7 @@ use super::{
     prove::{HeldComparison, check_free, compared},
     verify::timestamp_roots,
 };
-use crate::{exit::Exit, output::CommandOutput, progress};
+use crate::{output::CommandOutput, progress};
 
 pub(crate) struct AuditFile {
     content: Vec<u8>,
@@ -72,7 +73,10 @@ impl AuditFile {
             .policy_for(&exported.checkpoint)
             .await?
             .with_timestamp_roots(roots);
-        let (report, audit) = verify_audit(&exported.bytes, &policy, held.as_ref());
+        let (mut report, audit) = verify_audit(&exported.bytes, &policy, held.as_ref());
+        if options.allow_incomplete {
+            report.allow_incomplete();
+        }
 
         let mut page = HtmlReport::default();
         if options.report.is_some() {
@@ -116,14 +120,16 @@ impl AuditFile {
         options: &ExportOptions,
         connection: &Connection,
     ) -> Result<()> {
-        write_file(
+        let readers = options.payloads().readers();
+        write_export(
             &options.out,
             &std::mem::take(&mut self.content),
             options.existing(),
+            readers,
         )
         .with_context(|| self.checked.file.clone())?;
         if let Some((path, page)) = options.report.as_ref().zip(self.page.take()) {
-            write_file(path, page.as_bytes(), options.existing())
+            write_export(path, page.as_bytes(), options.existing(), readers)
                 .with_context(|| path.display().to_string())?;
         }
 
@@ -151,9 +157,6 @@ impl AuditFile {
         let output = self.held.end(output, &self.checked);
         let output = match self.undecided {
             Some(error) => output.with_error(error),
-            None if output.exit == Exit::Done && self.checked.report.exit_code() != 0 => {
-                output.with_exit(Exit::Undecided)
-            }
             None => output,
         };
         (output, self.checked.report.integrity())

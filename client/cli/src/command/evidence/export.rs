@@ -4,7 +4,8 @@ use std::{fs, path::PathBuf, process};
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use proofline_client::{EvidenceExportError, EvidenceRequest, ExportReport, IfExists, write_file};
+use proofline_client::{EvidenceExportError, EvidenceRequest, ExportReport, IfExists};
+use proofline_proto::durable::write_export;
 use proofline_proto::{clock, v1};
 use proofline_verifier::{
     AnswerExtent, Control, ControlRules, EntryKey, FileReport, HeldCheckpoint, Integrity,
@@ -69,6 +70,9 @@ pub(crate) struct EvidenceArguments {
     /// Also write a file without entries, which proves that there are none
     #[arg(long)]
     pub(crate) empty_is_fine: bool,
+    /// End with exit code 0 even if a figure is not proven
+    #[arg(long, requires = "control")]
+    pub(crate) allow_incomplete: bool,
     /// Checkpoint that the reader has: the file then also proves that the log has only grown since
     #[arg(long, value_name = "CHECKPOINT")]
     pub(crate) consistent_with: Option<PathBuf>,
@@ -91,6 +95,7 @@ pub(crate) async fn run(
         payloads,
         force,
         empty_is_fine,
+        allow_incomplete,
         consistent_with,
         timestamp_roots,
     } = arguments;
@@ -104,6 +109,7 @@ pub(crate) async fn run(
         payloads,
         force,
         empty_is_fine,
+        allow_incomplete,
         consistent_with,
         report: None,
         timestamp_roots,
@@ -179,7 +185,7 @@ pub(crate) async fn export(
         return Err(error.into());
     }
 
-    write_file(&order.out, &bytes, order.existing)
+    write_export(&order.out, &bytes, order.existing, order.payloads.readers())
         .with_context(|| order.out.display().to_string())?;
 
     // A file that does not verify is evidence against the ledger, so it is kept.

@@ -15,6 +15,7 @@ pub(crate) struct ExportOptions {
     pub(crate) payloads: bool,
     pub(crate) force: bool,
     pub(crate) empty_is_fine: bool,
+    pub(crate) allow_incomplete: bool,
     pub(crate) consistent_with: Option<PathBuf>,
     pub(crate) report: Option<PathBuf>,
     pub(crate) timestamp_roots: Option<PathBuf>,

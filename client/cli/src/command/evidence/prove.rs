@@ -173,7 +173,12 @@ impl HeldComparison {
         let output = output.with_report(&checked.report);
         match self {
             Self::Contradicted(error) => output.with_error(error),
-            Self::Same | Self::NotCompared => output.with_exit(exit_of(checked.report.integrity())),
+            Self::Same | Self::NotCompared => {
+                output.with_exit(match exit_of(checked.report.integrity()) {
+                    Exit::Done if checked.report.exit_code() != 0 => Exit::Undecided,
+                    exit => exit,
+                })
+            }
         }
     }
 }

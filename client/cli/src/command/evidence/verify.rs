@@ -47,6 +47,10 @@ pub(crate) struct VerifyArguments {
     /// End with exit code 4 unless each file is proven to hold every entry within its scope
     #[arg(long)]
     pub(crate) require_complete: bool,
+    /// End with exit code 0 even if entries are missing, or a figure is not proven. An audit pack with
+    /// an incomplete period still gives 4
+    #[arg(long, conflicts_with = "require_complete")]
+    pub(crate) allow_incomplete: bool,
 }
 
 /// Verifies every file, without network or clock.
@@ -71,12 +75,15 @@ pub(super) fn run(arguments: &VerifyArguments, global: &GlobalOptions) -> Result
         if arguments.require_time {
             report.require_time();
         }
+        if arguments.allow_incomplete {
+            report.allow_incomplete();
+        }
         if arguments.require_complete {
             report.require_complete();
         }
         reports.add(file.to_string_lossy().into_owned(), report);
     }
-    // An audit that is not proven complete is undecided, although its integrity is verified.
+    // A file that is incomplete is undecided, although its integrity is verified.
     let exit = Some(exit_of(reports.integrity()))
         .filter(|exit| *exit != Exit::Done || reports.exit_code() == 0)
         .unwrap_or(Exit::Undecided);

@@ -6,6 +6,7 @@ use proofline_proto::{logs, v1};
 use proofline_verifier::{EntryIndex, InheritedRows, TreeSize, continued_by};
 
 use super::{ExportError, PAGE_SIZE, SessionName, SessionView};
+use crate::audit::list_fetcher::is_unserved;
 use crate::connection::{
     client::{Client, RpcRequest},
     refusal::{Reason, Refusal},
@@ -18,10 +19,25 @@ impl Client {
     /// # Errors
     /// [`ExportError`].
     pub async fn session(&self, session: &SessionName) -> Result<SessionView, ExportError> {
+        self.served_session(session, |_| false).await
+    }
+
+    /// Like [`Self::session`]. It begins after a log that nobody serves, if `skips` agrees.
+    ///
+    /// # Errors
+    /// [`ExportError`].
+    pub async fn served_session(
+        &self,
+        session: &SessionName,
+        skips: impl Fn(u32) -> bool,
+    ) -> Result<SessionView, ExportError> {
         let mut view = self.session_part(session).await?;
         let mut log = logs::log_of(view.size.0);
         while let Some(before) = log_before(&view.members, log) {
-            let earlier = self.of_log(before).session_part(session).await?;
+            let earlier = match self.of_log(before).session_part(session).await {
+                Err(ExportError::Call(error)) if is_unserved(&error) && skips(before) => break,
+                earlier => earlier?,
+            };
             view.summary.entries = view.summary.entries.saturating_add(earlier.summary.entries);
             view.members.splice(..0, earlier.members);
             log = before;
@@ -63,12 +79,36 @@ impl Client {
         tenant: &str,
         limit: usize,
     ) -> Result<(Vec<v1::SessionSummary>, TreeSize), CallError> {
+        self.served_sessions(tenant, limit, |_| false).await
+    }
+
+    /// Like [`Self::sessions`]. It leaves out an ended log that nobody serves, if `skips` agrees.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn served_sessions(
+        &self,
+        tenant: &str,
+        limit: usize,
+        skips: impl Fn(u32) -> bool,
+    ) -> Result<(Vec<v1::SessionSummary>, TreeSize), CallError> {
         let (mut all, mut log) = (
             BTreeMap::<_, v1::SessionSummary>::new(),
             self.selected_log().unwrap_or(0),
         );
         loop {
-            let (sessions, covered) = self.of_log(log).sessions_of_log(tenant, limit).await?;
+            let (sessions, covered) = match self.of_log(log).sessions_of_log(tenant, limit).await {
+                Err(error)
+                    if is_unserved(&error)
+                        && self.selected_log().is_none()
+                        && log < self.newest_log()
+                        && skips(log) =>
+                {
+                    log += 1;
+                    continue;
+                }
+                listed => listed?,
+            };
             for mut session in sessions {
                 // The nodes' order, in which each log has cut its list: shorter ids first.
                 let key = (session.session_id.len(), session.session_id.clone());

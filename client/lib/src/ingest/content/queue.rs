@@ -98,7 +98,22 @@ pub struct QueueMark(RecordId);
 #[derive(Clone, Debug)]
 pub struct ContentQueue {
     shared: Arc<SharedQueue>,
-    _tasks: Arc<JoinSet<()>>,
+    _owner: Arc<Owner>,
+}
+
+/// Closes the store when the last clone of the queue is dropped. The tasks share it too, and an
+/// aborted task lives until the runtime gets to it, so they would keep the directory locked.
+#[derive(Debug)]
+struct Owner {
+    shared: Arc<SharedQueue>,
+    tasks: JoinSet<()>,
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        self.tasks.abort_all();
+        self.shared.store.close();
+    }
 }
 
 #[derive(Debug)]
@@ -193,8 +208,8 @@ impl ContentQueue {
         }
 
         Ok(Self {
-            shared,
-            _tasks: Arc::new(tasks),
+            shared: Arc::clone(&shared),
+            _owner: Arc::new(Owner { shared, tasks }),
         })
     }
 

@@ -19,7 +19,7 @@ use std::{
     io,
     path::Path,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
         mpsc::{self, RecvTimeoutError},
     },
@@ -102,9 +102,9 @@ impl SealingKey {
 /// A directory of sealed records, which belongs to one process at a time.
 #[derive(Debug)]
 pub struct SealedStore {
-    /// `None` only while the store is dropped.
-    commands: Option<mpsc::Sender<Command>>,
-    thread: Option<JoinHandle<()>>,
+    commands: mpsc::Sender<Command>,
+    /// `None` once the store is closed.
+    thread: Mutex<Option<JoinHandle<()>>>,
     next_id: AtomicU64,
     status: Arc<DiskStatus>,
 }
@@ -124,6 +124,7 @@ enum Command {
     Remove(RecordId),
     Read(Vec<RecordId>, oneshot::Sender<Vec<io::Result<Vec<u8>>>>),
     Sync(Vec<RecordId>, oneshot::Sender<io::Result<()>>),
+    Close,
 }
 
 impl SealedStore {
@@ -148,8 +149,8 @@ impl SealedStore {
             .name("sealed-store".to_owned())
             .spawn(move || run(segments, &received, &shared))?;
         Ok(Self {
-            commands: Some(commands),
-            thread: Some(thread),
+            commands,
+            thread: Mutex::new(Some(thread)),
             next_id: AtomicU64::new(next_id.0),
             status,
         })
@@ -226,23 +227,24 @@ impl SealedStore {
         }
     }
 
+    /// Writes what is queued, and releases the directory. Later calls fail as on a bad disk.
+    pub(super) fn close(&self) {
+        self.send(Command::Close);
+        let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
+        // A thread that panicked has said so.
+        drop(thread.take().map(JoinHandle::join));
+    }
+
     fn send(&self, command: Command) {
-        if self
-            .commands
-            .as_ref()
-            .is_none_or(|commands| commands.send(command).is_err())
-        {
+        if self.commands.send(command).is_err() {
             self.status.is_failing.store(true, Ordering::Relaxed);
         }
     }
 }
 
-/// Waits until all changes are written.
 impl Drop for SealedStore {
     fn drop(&mut self) {
-        self.commands = None;
-        // A thread that panicked has said so.
-        drop(self.thread.take().map(JoinHandle::join));
+        self.close();
     }
 }
 
@@ -284,7 +286,9 @@ fn run(mut segments: Segments, commands: &mpsc::Receiver<Command>, status: &Disk
                 drop(reply.send(synced));
             }
             Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => return note(segments.close()),
+            Ok(Command::Close) | Err(RecvTimeoutError::Disconnected) => {
+                return note(segments.close());
+            }
         }
 
         if Instant::now() >= tick {

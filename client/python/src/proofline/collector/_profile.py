@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from proofline._text import read_text
 from proofline.v1 import event_pb2
 
 from ._errors import ConfigError
@@ -91,10 +92,13 @@ def read_seed(path: Path) -> bytes:
 
 
 def read_file(path: Path) -> bytes:
+    """Returns a text file as UTF-8."""
     try:
-        return path.read_bytes()
+        return read_text(path).encode()
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from error
+    except UnicodeDecodeError:
+        raise ConfigError(f"{path} is not Unicode text: save it as UTF-8") from None
 
 
 def _parse_profile(path: Path, table: dict[str, Any]) -> Profile:

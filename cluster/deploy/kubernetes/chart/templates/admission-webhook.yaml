@@ -16,7 +16,7 @@ webhooks:
       service:
         namespace: {{ quote .Release.Namespace }}
         name: {{ .Release.Name }}-relay
-        path: /issuers/{{ .Values.relays.tenant }}/review/{{ required "set relays.admissionWebhook.token" $values.token }}
+        path: /issuers/{{ .Values.relays.tenant }}/admit
       {{- with $values.caBundle }}
       caBundle: {{ b64enc . }}
       {{- end }}

@@ -27,7 +27,7 @@ data:
     id = {{ quote $tenant }}
     profile = "/var/lib/proofline/relay/profile.toml"
     {{- if ($values.admissionWebhook).enabled }}
-    review_token_sha256 = {{ sha256sum $values.admissionWebhook.token | quote }}
+    review_token_sha256 = {{ required "set relays.admissionWebhook.token" $values.admissionWebhook.token | sha256sum | quote }}
     {{- end }}
     {{- $values.tenantSettings | nindent 4 }}
 

@@ -114,3 +114,14 @@ async fn quota_usage_survives_a_restart() {
     });
     assert_eq!(admitted, [600, 0]);
 }
+
+/// With one thread, and no await, the aborted tasks of the first queue cannot have ended.
+#[tokio::test]
+async fn directory_is_free_as_soon_as_the_queue_is_dropped() {
+    let directory = tempfile::tempdir().unwrap();
+    let first = open(directory.path());
+    first.push("a", content(1));
+    drop(first);
+
+    assert_eq!(open(directory.path()).stats().waiting, 1);
+}

@@ -113,6 +113,18 @@ impl Site {
         let admission = json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request });
         let path = format!("/issuers/acme/review/{API_SERVER}");
         let response = relay.call("POST", &path, &admission).await.1["response"].take();
+        let without_token = relay.call_as("POST", "/issuers/acme/admit", &admission, "");
+        assert_eq!(
+            without_token.await.1["response"]["allowed"],
+            response["allowed"]
+        );
+        assert_eq!(
+            relay
+                .call_as("POST", "/issuers/acme/admit", &access, "")
+                .await
+                .0,
+            400
+        );
         assert_eq!(
             (&response["uid"], &response["allowed"]),
             (&json!("u-1"), &json!(status["denied"] != true))
