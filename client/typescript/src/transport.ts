@@ -93,8 +93,7 @@ export class Endpoint {
   ): Promise<Response> {
     let token = this.#token;
     try {
-      if (typeof token === "object")
-        token = readText(token.file).trim();
+      if (typeof token === "object") token = readText(token.file).trim();
     } catch (error) {
       const message = `the token cannot be read (${messageOf(error)})`;
       return Response.failure(UNREACHABLE, message, { retry: true });

@@ -120,7 +120,7 @@ async fn quota_usage_survives_a_restart() {
 async fn directory_is_free_as_soon_as_the_queue_is_dropped() {
     let directory = tempfile::tempdir().unwrap();
     let first = open(directory.path());
-    first.push("a", content(1));
+    drop(first.push("a", content(1)));
     drop(first);
 
     assert_eq!(open(directory.path()).stats().waiting, 1);
