@@ -310,7 +310,7 @@ test("a release is a file that a second person reads, signs and submits", async 
     [exact.replace("false alarm", "all is well"), "does not match its command"],
     [
       `\ufeff${exact.replaceAll("\n", "\r\n")}`,
-      "release containment 1: false alarm",
+      "release containment 1 and its own hold: false alarm",
     ],
   ]) {
     await sam.show("/command");

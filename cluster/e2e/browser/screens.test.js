@@ -391,7 +391,7 @@ test("each filter lists the same sessions as the command that the page shows, th
     [{ agent: "payments" }, "905-pay"],
     [{ person: "Omar" }, "903"],
     [{ person: "haddad, o. <b>" }, "903"],
-    [{ person: "nobody" }],
+    [{ person: "00u404" }],
     [{ tool: "airline/refund" }, "905-pay", "905"],
     [{ resource: "crm://bookings/88", agent: "support" }, "905"],
     [{ resource: "crm://nothing" }],
@@ -420,6 +420,11 @@ test("each filter lists the same sessions as the command that the page shows, th
     await world.sh(`proofline-verify ${file} --policy policy.txt`),
     /booking-903/,
   );
+});
+
+test("a name that no entry has is refused, because a query would log it", async () => {
+  await page.goto("/sessions?person=Dana+Reyes");
+  await shows(page, 'no entry names the person "Dana Reyes"');
 });
 
 test("an audit pack from the form verifies in the browser, and holds nothing of another tenant", async () => {

@@ -182,7 +182,7 @@ run completions fish
 run evidence controls
 run audit --from 0 --sample 2 --seed tulip --out all.audit.zip --force
 run evidence export --session main --to "$end" --out main.evidence.zip --force
-run evidence export --control EU-AI-ACT-12 --to "$end" --out control.evidence.zip --force
+run evidence export --control EU-AI-ACT-12 --to "$end" --out control.evidence.zip --force --allow-incomplete
 run evidence prove --index "$refund" --out refund.tlog-proof --force
 run evidence prove --receipt "$refund" --out refund.cose-receipt --force
 run evidence verify main.evidence.zip refund.tlog-proof

@@ -232,8 +232,9 @@ async fn pre_upgrade_entries_are_shown_as_incomplete() {
         stage,
         &format!("evidence export --control EU-AI-ACT-14 {month}"),
         "month.zip",
-        COMPLETE,
+        NOT_PROVEN,
     );
+    expect(&verify(stage, "month.zip --allow-incomplete"), COMPLETE, "");
     assert_eq!(file.table("approvals", "decision"), ["unanswered"]);
     altered::keep(
         "upgraded",

@@ -13,5 +13,10 @@ pub(crate) fn assert_verifies(kit: &Kit, script: &str, file: &str, completeness:
 
     let mut python = Command::new(in_checkout("verifier/interop/run.sh"));
     python.args([script, &kit.path(file), "--policy", &policy]);
-    expect(&python.output().unwrap(), 0, &format!("{completeness:?}"));
+    let code = if completeness == "incomplete" { 4 } else { 0 };
+    expect(
+        &python.output().unwrap(),
+        code,
+        &format!("{completeness:?}"),
+    );
 }

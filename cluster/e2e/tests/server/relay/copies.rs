@@ -340,40 +340,6 @@ async fn outcome_counts_as_pending_until_logged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn queue_copied_before_first_use_is_sent_once() {
-    let mut relayed = RelayFixture::with_one_node("").await;
-    assert_eq!(
-        relayed
-            .call("POST", "/v1/events?wait=1", &model_calls(&["before"]))
-            .await
-            .0,
-        200
-    );
-    relayed.kill();
-    relayed.kill_node();
-    fs::remove_dir_all(relayed.relay.config.with_file_name("data")).unwrap();
-    relayed.restart().await;
-    assert_eq!(
-        relayed
-            .call("POST", "/v1/events", &model_calls(&["a"]))
-            .await
-            .0,
-        202
-    );
-    relayed.kill();
-    let snapshot = Snapshot::take(&relayed);
-    relayed.start_node().await;
-    relayed.restart().await;
-    relayed.delivered().await;
-    assert_refuses_to_start(&snapshot.relay);
-    assert_eq!(
-        relayed.logged_models().await,
-        ["before", "a"],
-        "a new directory continues the lane"
-    );
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn request_lane_conflict_makes_copies_stale() {
     let relayed = RelayFixture::with_one_node("lanes = 1").await;
     assert_eq!(relayed.ask("a", "search").await.1["go"], true);

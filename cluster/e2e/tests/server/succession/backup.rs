@@ -90,9 +90,9 @@ async fn damaged_backup_is_refused_then_repaired() {
     );
     let verified = world.typed("auditor", "verify s.zip --policy all.policy --output json");
     let restored = "log 1 was restored from a backup";
-    expect(&verified, 0, r#""completeness": "incomplete""#);
-    expect(&verified, 0, restored);
-    expect(&verified, 0, "batch-signatures");
+    expect(&verified, 4, r#""completeness": "incomplete""#);
+    expect(&verified, 4, restored);
+    expect(&verified, 4, "batch-signatures");
     assert!(!String::from_utf8_lossy(&verified.stdout).contains("signatures-missing"));
     expect(
         &world.typed("auditor", "cluster status"),

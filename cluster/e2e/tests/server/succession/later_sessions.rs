@@ -51,7 +51,9 @@ fn assert_completeness(world: &World, session: &str, completeness: &str) {
         "",
     );
     let verify = |option: &str| world.typed("auditor", &format!("verify {file}{option}"));
-    expect(&verify(""), 0, &format!("completeness: {completeness}"));
+    let stated = format!("completeness: {completeness}");
+    expect(&verify(""), exit_code, &stated);
+    expect(&verify(" --allow-incomplete"), 0, &stated);
     expect(&verify(" --require-complete"), exit_code, "");
     if exit_code == 0 {
         expect(&verify(""), 0, "used the same session id is unknown");
@@ -64,7 +66,11 @@ fn assert_completeness(world: &World, session: &str, completeness: &str) {
         "--policy",
         &world.path("all.policy"),
     ]);
-    expect(&python.output().unwrap(), 0, &format!("{completeness:?}"));
+    expect(
+        &python.output().unwrap(),
+        exit_code,
+        &format!("{completeness:?}"),
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

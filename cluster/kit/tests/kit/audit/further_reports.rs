@@ -46,7 +46,7 @@ when {{ context.vantage == "{vantage}" && context.tool like "*{id}*" }};
         }
     }
     let text = |rules: &[(String, String)]| String::from_iter(rules.iter().map(|it| &*it.1));
-    scene.stage.activate(&text(&rules), "reporters --yes");
+    scene.stage.activate(&text(&rules), "reporters");
 
     let mut entries = Vec::new();
     let tools = rules

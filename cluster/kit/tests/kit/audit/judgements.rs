@@ -92,11 +92,9 @@ impl Scene {
     }
 
     pub(super) fn pack(&self) -> AuditFile {
-        expect(
-            &self.run("audit --from 0 --out ./pack.zip --force --sample 100 --seed test"),
-            0,
-            "",
-        );
+        let output = self.run("audit --from 0 --out ./pack.zip --force --sample 100 --seed test");
+        let has_unproven_figure = told(&output).contains("  NO");
+        expect(&output, if has_unproven_figure { 4 } else { 0 }, "");
         AuditFile::read(&self.stage.path("pack.zip"))
     }
 

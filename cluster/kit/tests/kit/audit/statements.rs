@@ -6,14 +6,15 @@ use proofline_kit::expect;
 use proofline_proto::v1::{self, Verdict, event::Body};
 use serde_json::Value;
 
-use super::{COMPLETE, export, stage::Stage, verify};
+use super::{COMPLETE, NOT_PROVEN, export, stage::Stage, verify};
 
 /// The sample rules have one of the same id.
 const RULE: &str = r#"@id("refunds") @containment("deny") @severity("high") @description("No refunds on Sundays")
 forbid(principal, action in Action::"intent", resource) when { context.tool == "refund" };"#;
 const ACTOR: [&str; 4] = ["acme", "bot", "run", ""];
 
-/// Records a refund that is denied, and fails after it has paid.
+/// Records a refund that is denied, and fails after it has paid. Below apply version 5, a pack cannot
+/// prove which calls had a grant.
 async fn denied_refund(apply_version: u32, currency: &str) -> Stage {
     let mut stage = Stage::found(apply_version);
     stage.add_tenant("acme");
@@ -83,13 +84,13 @@ async fn rule_is_described_by_its_activated_text() {
 #[tokio::test(flavor = "multi_thread")]
 async fn call_that_ran_despite_its_block_has_its_amount() {
     let stage = denied_refund(4, "EUR").await;
-    let (pack, _) = export(&stage, "audit --from 0", "pack.zip", COMPLETE);
+    let (pack, _) = export(&stage, "audit --from 0", "pack.zip", NOT_PROVEN);
 
     assert_eq!(
         pack.table("ran-despite-block", "agent|verdict|amount"),
         ["bot|denied|9,000.00 EUR"]
     );
-    expect(&verify(&stage, "pack.zip"), COMPLETE, "9,000.00 EUR");
+    expect(&verify(&stage, "pack.zip"), NOT_PROVEN, "9,000.00 EUR");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,7 +100,7 @@ async fn each_currency_has_its_own_total() {
     refund(&mut stage, 95_000, "JPY").await;
     stage.sign("rita", "contain suspend run --tenant acme --reason refunds");
     let line = "audit --from 0 --sample 3 --seed s";
-    let (pack, output) = export(&stage, line, "pack.zip", COMPLETE);
+    let (pack, output) = export(&stage, line, "pack.zip", NOT_PROVEN);
 
     assert_eq!(
         pack.table("containments", "amount_paid"),
@@ -109,9 +110,9 @@ async fn each_currency_has_its_own_total() {
         pack.table("sample", "paid"),
         ["9,000.00 EUR", "1.00 EUR", "95,000 JPY"]
     );
-    expect(&output, COMPLETE, "9,001.00 EUR paid, 95,000 JPY paid");
+    expect(&output, NOT_PROVEN, "9,001.00 EUR paid, 95,000 JPY paid");
     let largest_first = "anyway: refund by bot (95,000 JPY paid), refund by bot (9,000.00 EUR";
-    expect(&output, COMPLETE, largest_first);
+    expect(&output, NOT_PROVEN, largest_first);
 
     let radius = stage.run("acme-auditor", "session blast-radius run --tenant acme");
     expect(&radius, COMPLETE, "9,001.00 EUR");
@@ -152,7 +153,12 @@ async fn day_without_events_says_so() {
 #[tokio::test(flavor = "multi_thread")]
 async fn older_log_does_not_prove_that_no_blocked_call_ran() {
     let stage = denied_refund(3, "").await;
-    let (_, output) = export(&stage, "audit --from 0 --output json", "pack.zip", COMPLETE);
+    let (_, output) = export(
+        &stage,
+        "audit --from 0 --output json",
+        "pack.zip",
+        NOT_PROVEN,
+    );
 
     assert_eq!(
         unproven(&output),
@@ -167,11 +173,11 @@ async fn incident_without_containment_has_no_known_reach() {
         "rita",
         "incident open INC-1 --tenant acme --title Refunds --severity high",
     );
-    let (pack, output) = export(&stage, "audit --from 0", "pack.zip", COMPLETE);
+    let (pack, output) = export(&stage, "audit --from 0", "pack.zip", NOT_PROVEN);
 
     let columns = "incident|records_reached|records_despite_block";
     assert_eq!(pack.table("incidents", columns), ["INC-1||"]);
-    expect(&output, COMPLETE, "has an unknown reach");
+    expect(&output, NOT_PROVEN, "has an unknown reach");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -184,7 +190,7 @@ async fn bound_without_a_time_proves_no_duration() {
     );
 
     let line = format!("audit --from 0 --to {} --output json", foreign + 1);
-    let (_, output) = export(&stage, &line, "pack.zip", COMPLETE);
+    let (_, output) = export(&stage, &line, "pack.zip", NOT_PROVEN);
     assert_eq!(unproven(&output), ["Approvals", "Incidents", "Known gaps"]);
 }
 
@@ -197,7 +203,7 @@ async fn sign_off_of_another_period_covers_no_call() {
             "bob",
             &format!("review access bot --tenant acme {period} --sign-off keep --reason checked"),
         );
-        export(&stage, "audit --from 0", name, COMPLETE)
+        export(&stage, "audit --from 0", name, NOT_PROVEN)
             .0
             .table("access-reviews", "decision")
     };

@@ -85,7 +85,7 @@ async fn more_calls(latest: &mut watch::Receiver<u64>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_export_verifies_while_an_agent_works() {
-    let mut stage = Stage::found(3);
+    let mut stage = Stage::found(proofline_ledger::limits::APPLY_VERSION);
     stage.add_tenant("acme");
     stage.activate(RULES, "first");
     let (denied, _) = stage.append(&call(&stage, "drop")).await;

@@ -467,7 +467,8 @@ async fn lost_directory_is_a_gap_and_a_restart_is_none() {
         }
 
         let pack = pair.kit.path("pack.zip");
-        pair.kit.of_tenant(&["audit", "--from=0", "--out", &pack]);
+        let export = ["audit", "--from=0", "--allow-incomplete", "--out", &pack];
+        pair.kit.of_tenant(&export);
         let mut gaps = AuditFile::read(pack.as_ref()).table("gaps", "gap|subject|count");
         gaps.retain(|gap| gap.contains("collector"));
         assert_eq!(gaps, ["events dropped|collector second|"]);

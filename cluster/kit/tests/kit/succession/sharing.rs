@@ -57,7 +57,12 @@ impl Shelf {
 
     /// Returns the sessions whose secrets a search finds.
     fn found(&self) -> Vec<String> {
-        let result = self.kit.of_tenant(&["search", "secret of"]);
+        let line = ["search", "secret of", "--tenant", TENANT, "--output=json"];
+        let output = self.kit.proofline(&line);
+        let is_incomplete = output.stderr.contains("does not serve an ended log");
+        assert_eq!(output.exit_code, if is_incomplete { 4 } else { 0 });
+
+        let result: Value = serde_json::from_str(&output.stdout).unwrap();
         let session = |it: &Value| it["session"].as_str().unwrap().to_owned();
         result["matches"]
             .as_array()

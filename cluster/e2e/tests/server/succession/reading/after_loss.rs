@@ -15,8 +15,6 @@ use super::{DONE, UNDECIDED};
 
 const FAILED: i32 = 1;
 
-const UNREACHABLE: i32 = 5;
-
 /// Continues the ledger from one node, whose operators know of these checkpoints.
 async fn continue_from(world: &mut World, place: usize, known: &str) {
     world.cluster.stop_all().await.unwrap();
@@ -158,7 +156,7 @@ async fn shorter_history_needs_a_loss_notice() {
     let said = audit(
         &world,
         "verify s.zip --consistent-with oldest.checkpoint",
-        DONE,
+        UNDECIDED,
         "completeness: incomplete",
     );
     assert!(said.contains("log 0: 2 of"), "{said}");
@@ -171,7 +169,7 @@ async fn shorter_history_needs_a_loss_notice() {
     audit(
         &world,
         "prove --session s TENANT --out s.session-evidence",
-        DONE,
+        UNDECIDED,
         "completeness: incomplete",
     );
     audit(&world, "archive tiles", DONE, "lost/0");
@@ -319,7 +317,7 @@ async fn survivor_answers_fully_unserved_log_fails() {
         "entry 1",
         "replay",
     ] {
-        assert!(audit(&world, line, UNREACHABLE, "LOG_NOT_HERE").contains("after 1 attempt"));
+        assert!(audit(&world, line, UNDECIDED, "LOG_NOT_HERE").contains("after 1 attempt"));
     }
 
     // A reader who last saw log 0 can work, and is compared once that log is back.

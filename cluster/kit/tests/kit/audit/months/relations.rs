@@ -213,7 +213,7 @@ fn compare_packs(story: &Story) {
         let output = json(
             stage,
             "acme",
-            &format!("{line} --from {from} --out ./pack.zip --force"),
+            &format!("{line} --from {from} --out ./pack.zip --force --allow-incomplete"),
         );
         let file = AuditFile::read(&stage.path("pack.zip"));
         assert_eq!(
