@@ -14,6 +14,7 @@ mod fault;
 mod guard;
 mod input;
 mod literals;
+mod record_limits;
 mod rewrite;
 mod statement;
 
@@ -24,6 +25,7 @@ use cedar_policy::{
     PolicySet, Request,
 };
 use foldhash::HashMap;
+use proofline_format::matches_glob;
 use proofline_proto::{feature::Feature, v1};
 
 pub(crate) use annotations::Approver;
@@ -99,11 +101,18 @@ struct Candidate {
     tests_person: bool,
 }
 
+impl Candidate {
+    fn reads(&self, attribute: &str) -> bool {
+        self.attributes.iter().any(|read| read.name == attribute)
+    }
+}
+
 /// A rule that matched an event, or failed to evaluate.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FiredRule<'a> {
     pub(crate) rule: &'a Rule,
     pub(crate) because: FireReason,
+    pub(crate) consequence: Consequence,
 }
 
 /// Why a rule fired.
@@ -111,19 +120,27 @@ pub(crate) struct FiredRule<'a> {
 pub(crate) enum FireReason {
     Matched,
     Erred,
+    /// It limits records, and their number is not known.
+    UnknownRecords,
 }
 
-impl FiredRule<'_> {
-    /// Returns the consequence.
-    pub(crate) fn consequence(&self) -> Consequence {
-        match self.because {
-            FireReason::Matched => self.rule.consequence,
-            FireReason::Erred => self.rule.on_error,
+impl<'a> FiredRule<'a> {
+    fn new(rule: &'a Rule, because: FireReason, input: RuleInput<'_>) -> Self {
+        let on_error = rule.on_error(input.apply_version());
+        let consequence = match because {
+            FireReason::Matched => rule.consequence,
+            FireReason::Erred => on_error,
+            FireReason::UnknownRecords => on_error.min(Consequence::RequireApproval),
+        };
+        Self {
+            rule,
+            because,
+            consequence,
         }
     }
 
     fn denies(&self) -> bool {
-        self.rule.mode == Mode::Enforce && self.consequence().denies()
+        self.rule.mode == Mode::Enforce && self.consequence.denies()
     }
 }
 
@@ -151,6 +168,7 @@ impl RuleSet {
     pub fn parse_activated(text: &str) -> Result<Self, Vec<RuleProblem>> {
         let before_bundles = Feature::RuleBundles.version() - 1;
         Self::parse(text)
+            .or_else(|_| Self::parse_under(text, Feature::UnknownFacts.version() - 1))
             .or_else(|_| Self::parse_under(text, Feature::WorkloadFacts.version() - 1))
             .or_else(|_| Self::parse_under(text, Feature::PersonFacts.version() - 1))
             .or_else(|_| Self::parse_under(text, before_bundles))
@@ -159,10 +177,43 @@ impl RuleSet {
     /// Returns whether a rule reads an attribute of the context.
     #[must_use]
     pub fn reads(&self, attribute: &str) -> bool {
+        self.candidates.iter().any(|it| it.reads(attribute))
+    }
+
+    /// Returns whether one rule reads an attribute of the context.
+    #[must_use]
+    pub fn rule_reads(&self, id: &str, attribute: &str) -> bool {
         self.candidates
             .iter()
-            .flat_map(|candidate| &candidate.attributes)
-            .any(|read| read.name == attribute)
+            .any(|it| it.id == id && it.reads(attribute))
+    }
+
+    /// Returns a rule that names a tool by `alias`, and would miss it under its `own` name.
+    #[must_use]
+    pub fn rule_for_alias(&self, alias: &str, own: &str) -> Option<&str> {
+        let mut about_tools = self.candidates.iter().filter(|it| it.reads("tool"));
+        let found = about_tools.find(|it| {
+            let source = self.source(&it.id).unwrap_or_default();
+            let conditions = source.split_once("forbid").map_or(source, |(_, rest)| rest);
+            let mut literals = conditions.split('"').skip(1).step_by(2);
+            literals.clone().any(|it| matches_glob(it, alias))
+                && !literals.any(|it| matches_glob(it, own))
+        });
+        found.map(|it| it.id.as_str())
+    }
+
+    /// Returns what a finding's rule asks for; `None` unless it is an enforced match or error.
+    pub(crate) fn consequence_of(
+        &self,
+        finding: &v1::Finding,
+        version: u32,
+    ) -> Option<Consequence> {
+        let rule = self.rule(&finding.rule_id)?;
+        match finding.kind() {
+            v1::FindingKind::Match => Some(rule.consequence),
+            v1::FindingKind::RuleError => Some(rule.on_error(version)),
+            _ => None,
+        }
     }
 
     fn build(text: &str, version: u32) -> Result<Self, Vec<RuleProblem>> {
@@ -402,21 +453,29 @@ impl RuleSet {
 
     /// Evaluates the rules for the facts' action, and returns those that fire, sorted by id.
     pub(crate) fn fired(&self, input: RuleInput<'_>) -> Vec<FiredRule<'_>> {
-        let Some(action_rules) = self.by_action.get(input.facts.action.as_str()) else {
-            return Vec::new();
-        };
+        let mut fired: BTreeMap<_, _> = self
+            .matches(input)
+            .map(|(rule, because)| (&rule.id, FiredRule::new(rule, because, input)))
+            .collect();
 
-        let mut fired: BTreeMap<&str, FiredRule<'_>> = BTreeMap::new();
-        for candidate in self.of_action(action_rules) {
-            if candidate.guard.may_match(input)
-                && let Some(because) = self.evaluate_rule(&action_rules.uid, candidate, input)
-                && let Some(rule) = self.rules.get(&candidate.id)
-            {
-                fired.insert(&rule.id, FiredRule { rule, because });
-            }
+        for rule in self.undecided_limits(input) {
+            let undecided = FiredRule::new(rule, FireReason::UnknownRecords, input);
+            fired.entry(&rule.id).or_insert(undecided);
         }
-
         fired.into_values().collect()
+    }
+
+    /// Returns the rules of the facts' action that match, or fail to evaluate.
+    fn matches<'a>(&'a self, input: RuleInput<'_>) -> impl Iterator<Item = (&'a Rule, FireReason)> {
+        let action_rules = self.by_action.get(input.facts.action.as_str());
+        action_rules.into_iter().flat_map(move |action_rules| {
+            self.of_action(action_rules)
+                .filter(move |candidate| candidate.guard.may_match(input))
+                .filter_map(move |candidate| {
+                    let because = self.evaluate_rule(&action_rules.uid, candidate, input)?;
+                    Some((self.rules.get(&candidate.id)?, because))
+                })
+        })
     }
 
     /// Evaluates one rule with the engine.

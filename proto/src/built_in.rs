@@ -8,10 +8,14 @@ pub const AWAITS_CONFIRMATION: &str = "built-in/awaits-confirmation";
 pub const CONFIRMED_IN_AGENT: &str = "built-in/confirmed-in-agent";
 /// On an allowed intent: the person that it is made for confirmed it with a passkey.
 pub const CONFIRMED_WITH_PASSKEY: &str = "built-in/confirmed-with-passkey";
+/// On an intent: the tool maps in force have not read it, so it cannot be allowed.
+pub const NOT_READ_BY_TOOL_MAPS: &str = "built-in/not-read-by-tool-maps";
 /// On an intent: another collector of the tenant has used other keys.
 pub const OTHER_TENANT_KEYS: &str = "built-in/other-tenant-keys";
 /// On an outcome: it paid more than its intent named, or in another currency.
 pub const PAID_ABOVE_AUTHORIZATION: &str = "built-in/paid-above-authorization";
+/// On an intent: a rule limits records, and those that its tool returned could not be counted.
+pub const RECORDS_UNKNOWN: &str = "built-in/records-unknown";
 /// On an outcome: the ledger does not know its intent, or no longer does.
 pub const UNMATCHED_OUTCOME: &str = "built-in/unmatched-outcome";
 /// On a self-test. It is critical if nothing else stops the call.

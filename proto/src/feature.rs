@@ -197,6 +197,10 @@ features! {
         WorkloadFacts,
     }
     7 => {
+        /// A rule that fails to evaluate stops the call, if it would have stopped a match.
+        ErrorsStop,
+        /// A call is allowed only if the tool maps in force have read it.
+        MapsInForce,
         /// A collector's registration can have the leader check its events for secrets and
         /// addresses.
         PrivacyCheck,
@@ -206,6 +210,8 @@ features! {
         StandingErasures,
         /// A tenant's exceptions are activated apart from the rules that all tenants share.
         TenantExceptions,
+        /// Facts say that a purpose is not declared, and that records could not be counted.
+        UnknownFacts,
     }
 }
 

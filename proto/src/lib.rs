@@ -31,7 +31,7 @@ pub mod logs;
 #[doc(hidden)]
 pub mod nested;
 mod operator_decision;
-mod outline;
+pub mod outline;
 mod passkey;
 mod reason;
 #[doc(hidden)]
@@ -92,14 +92,29 @@ impl v1::ValueOrigin {
     }
 }
 
+/// The resource of an access which says that its outcome's records could not be counted.
+pub const UNKNOWN_RECORDS: &str = "unreadable:records";
+
+impl v1::ActionOutcome {
+    /// Returns whether the call succeeded, and its tool map could not count the records.
+    #[must_use]
+    pub fn has_unknown_records(&self) -> bool {
+        let mut resources = self.accesses.iter().filter_map(|it| it.resource.as_ref());
+        self.status() == v1::OutcomeStatus::Succeeded
+            && resources.any(|resource| resource.uri == UNKNOWN_RECORDS)
+    }
+}
+
 impl v1::Rejection {
     /// Returns whether the log lacks the rejected event. It has the first event with a duplicate's
-    /// id, and a call that was described from a stale memory is proposed again.
+    /// id, and a call that was described from a stale memory or by stale maps is proposed again.
     #[must_use]
     pub fn is_gap(&self) -> bool {
         !matches!(
             self.reason(),
-            v1::RejectionReason::Duplicate | v1::RejectionReason::StaleMemory
+            v1::RejectionReason::Duplicate
+                | v1::RejectionReason::StaleMemory
+                | v1::RejectionReason::StaleToolMaps
         )
     }
 }

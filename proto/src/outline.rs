@@ -6,6 +6,34 @@ use std::{cmp::Reverse, fmt};
 
 use crate::v1::{ActionIntent, Outline, OutlineStep, Resource};
 
+/// Begins the resource of a commit that a push sends.
+pub const COMMIT_PREFIX: &str = "commit:";
+/// Follows it where a commit cannot be known beforehand.
+pub const UNKNOWN_COMMIT: &str = "unknown";
+
+impl ActionIntent {
+    /// Returns the commits that the call pushes.
+    pub fn commits(&self) -> impl Iterator<Item = &str> {
+        let uris = self.resources.iter().map(|it| &it.uri);
+        uris.filter_map(|uri| uri.strip_prefix(COMMIT_PREFIX))
+    }
+
+    /// Tells an approver if the call pushes commits that the approval does not bind.
+    #[must_use]
+    pub fn unknown_commits_notice(&self) -> Option<&'static str> {
+        let has = |step: &OutlineStep, word: &str| step.words.iter().any(|it| it == word);
+        let sends = |step: &OutlineStep| {
+            step.program == "git" && has(step, "push") && !has(step, "--delete") && !has(step, "-d")
+        };
+        let pushes = self.outline.iter().flat_map(|it| &it.steps).any(sends);
+
+        let is_unbound = self.commits().any(|it| it == UNKNOWN_COMMIT)
+            || (pushes && self.commits().next().is_none());
+        is_unbound
+            .then_some("not known beforehand: an approval covers whatever this command pushes")
+    }
+}
+
 impl fmt::Display for OutlineStep {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let all = [&self.program]

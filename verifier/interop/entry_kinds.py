@@ -60,6 +60,7 @@ COMMAND_KINDS = {
 }
 DUPLICATE = 13
 STALE_MEMORY = 14
+STALE_TOOL_MAPS = 17
 BODY_KINDS = {
     "containment": Kind.CONTAINMENT,
     "erasure_deferred": Kind.CHANGE,
@@ -98,7 +99,7 @@ def kinds_of(entry: Entry) -> set[Kind]:
         return {Kind.READ}
     if is_attestation(entry):
         return {Kind.ATTESTATION}
-    if entry.kind == "rejection" and entry.body["reason"] in (DUPLICATE, STALE_MEMORY):
+    if entry.kind == "rejection" and entry.body["reason"] in (DUPLICATE, STALE_MEMORY, STALE_TOOL_MAPS):
         return set()
     return {BODY_KINDS[entry.kind]} if entry.kind in BODY_KINDS else set()
 

@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use proofline_proto::text_file::read_text;
+use proofline_views::Connection;
 use serde::{Deserialize, Serialize};
 
 use crate::arguments::VantageName;
@@ -48,6 +49,17 @@ impl NamedKey {
             .transpose()
             .context("[collector] of the profile")
     }
+}
+
+/// Returns the tenant that the environment or the profile names.
+pub(crate) fn default_tenant(connection: &Connection) -> Option<String> {
+    let of_profile = || {
+        ProfileIdentity::of(connection.client.profile_path())
+            .ok()?
+            .collector?
+            .tenant
+    };
+    std::env::var("PROOFLINE_TENANT").ok().or_else(of_profile)
 }
 
 impl ProfileIdentity {

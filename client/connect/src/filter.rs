@@ -205,6 +205,7 @@ impl FilterService {
                 .filter_new_names(event);
 
             (event.observed_unix_ns, event.filtered) = (0, None);
+            event.tool_maps_digest.clear();
             event.payloads.iter_mut().for_each(|it| it.digest.clear());
             if first_maps != repeat_maps {
                 classifier::keep_call_only(event);

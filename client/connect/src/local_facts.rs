@@ -1,5 +1,7 @@
 //! Tells the relay, which may run on another machine, what only this one knows about a call.
 
+mod commits;
+mod git;
 mod unsaved;
 mod worktrees;
 
@@ -21,7 +23,7 @@ struct CallInput {
 
 /// Adds members to the JSON of a hook:
 ///
-/// - `proofline_worktrees`, for a call in or near a repository.
+/// - `proofline_worktrees`, for a call in or near a repository. Before a push they have commits.
 /// - `proofline_branch`, if it may be about a push, for relays that do not read the former.
 /// - `proofline_unsaved`, before a call that may remove a folder.
 /// - `proofline_unattended`, if `entry_point`, Claude Code's name for how it was started, is not
@@ -29,13 +31,12 @@ struct CallInput {
 pub(crate) async fn add_to(input: Bytes, entry_point: Option<&str>) -> Bytes {
     let text = std::str::from_utf8(&input).unwrap_or("");
     let call = serde_json::from_str::<CallInput>(text.trim_start_matches('\u{feff}')).ok();
-    let unsaved = match &call {
-        Some(call) => call.unsaved_work().await,
-        None => None,
+    let (unsaved, (own, all)) = match &call {
+        Some(call) => (call.unsaved_work().await, call.worktrees().await),
+        None => Default::default(),
     };
 
     let extended = || {
-        let (own, all) = call.as_ref().map(CallInput::worktrees).unwrap_or_default();
         let branch = own
             .and_then(|own| own.branch)
             .filter(|_| text.contains("push"));
@@ -75,14 +76,21 @@ pub(crate) async fn add_to(input: Bytes, entry_point: Option<&str>) -> Bytes {
 
 impl CallInput {
     /// Returns the worktree of its directory, and all that it may touch.
-    fn worktrees(&self) -> (Option<Worktree>, Vec<Worktree>) {
-        (
-            Worktree::around(&self.cwd),
-            worktrees::of_call(&self.cwd, &self.tool_input),
-        )
+    async fn worktrees(&self) -> (Option<Worktree>, Vec<Worktree>) {
+        let mut all = worktrees::of_call(&self.cwd, &self.tool_input);
+
+        if let Some(line) = self.pending_command().filter(|line| line.contains("push")) {
+            let named = worktrees::named_directories(&self.cwd, &self.tool_input);
+            let is_named = |it: &&mut Worktree| named.iter().any(|path| path.starts_with(&it.root));
+            for worktree in all.iter_mut().filter(is_named) {
+                worktree.commits = commits::named_in(&line, &worktree.root).await;
+            }
+        }
+        (Worktree::around(&self.cwd), all)
     }
 
-    async fn unsaved_work(&self) -> Option<UnsavedWork> {
+    /// Returns the command of a call that has not run yet.
+    fn pending_command(&self) -> Option<String> {
         let is_over = ["After", "Post"]
             .iter()
             .any(|it| self.hook_event_name.starts_with(it));
@@ -90,9 +98,12 @@ impl CallInput {
             Value::String(line) => line.clone(),
             words => words.to_string(),
         };
-        if is_over || !unsaved::may_remove_folder(&line) {
-            return None;
-        }
+        (!is_over).then_some(line)
+    }
+
+    async fn unsaved_work(&self) -> Option<UnsavedWork> {
+        self.pending_command()
+            .filter(|line| unsaved::may_remove_folder(line))?;
 
         let directories = worktrees::named_directories(&self.cwd, &self.tool_input);
         Some(UnsavedWork::around(&directories).await)

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use jiff::Timestamp;
 use maud::{Markup, Render, html};
+use proofline_proto::built_in::NOT_READ_BY_TOOL_MAPS;
 use proofline_proto::v1::{self, Dimension, Severity, Verdict};
 use proofline_verifier::{LogEntry, dimension_name, escape};
 use proofline_views::{
@@ -358,6 +359,7 @@ impl RequestContext {
             @match decision.verdict() {
                 _ if is_report => span.muted { "seen by target" },
                 Verdict::Allow => span.muted { "allowed" },
+                Verdict::Unspecified if decision.has_built_in(NOT_READ_BY_TOOL_MAPS) => span.muted { "no verdict" },
                 Verdict::Unspecified => span.muted { "history" },
                 Verdict::Deny => (badge(Tone::Bad, "denied")),
                 Verdict::RequireApproval => (badge(Tone::Open, "needs approval")),

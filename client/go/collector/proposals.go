@@ -27,6 +27,10 @@ type Decision struct {
 	draft      *draft
 	recordID   uint64
 	isReported *atomic.Bool
+
+	// Of a held action: what its caller gave, which the tool maps read again after the approval.
+	stated  *pb.Event
+	content []Content
 }
 
 // Allowed reports whether the action may run, once. It is false for nil, and for a duplicate.
@@ -49,6 +53,18 @@ func (c *Collector) Propose(ctx context.Context, intent *pb.Event, content ...Co
 	}
 	ctx, leave := c.enter(ctx)
 	defer leave()
+
+	// The ledger sends a call back if the tool maps have changed since they read it.
+	for {
+		decision, err := c.readAndPropose(ctx, intent, content)
+		var rejected *RejectedError
+		if !errors.As(err, &rejected) || rejected.Reason != pb.RejectionReason_REJECTION_REASON_STALE_TOOL_MAPS {
+			return decision, err
+		}
+	}
+}
+
+func (c *Collector) readAndPropose(ctx context.Context, intent *pb.Event, content []Content) (*Decision, error) {
 	d, err := c.draft(ctx, pb.FilterStep_FILTER_STEP_PROPOSE, intent, content, nil)
 	if err != nil {
 		return nil, err
@@ -58,7 +74,15 @@ func (c *Collector) Propose(ctx context.Context, intent *pb.Event, content ...Co
 	if _, err := c.plainOutcome(d.event, &pb.ActionOutcome{Status: pb.OutcomeStatus_OUTCOME_STATUS_UNKNOWN}); err != nil {
 		return nil, err
 	}
-	return c.propose(ctx, d)
+
+	decision, err := c.propose(ctx, d)
+	if decision.NeedsApproval() {
+		decision.stated = proto.CloneOf(intent)
+		for _, it := range content {
+			decision.content = append(decision.content, Content{it.Name, it.MediaType, slices.Clone(it.Data)})
+		}
+	}
+	return decision, err
 }
 
 // AwaitApproval waits for a person's answer for as long as ctx lasts. If they approve, it proposes
@@ -95,17 +119,9 @@ func (c *Collector) AwaitApproval(ctx context.Context, held *Decision) (*Decisio
 		return &refused, nil
 	}
 
-	event := proto.CloneOf(held.draft.event)
+	event := proto.CloneOf(held.stated)
 	event.EventId, event.ObservedUnixNs, event.Deduplicate = nil, 0, false
-	repeat, err := c.complete(event)
-	if err != nil {
-		return nil, err
-	}
-	repeat.payloads, repeat.arguments, repeat.unreadable = held.draft.payloads, held.draft.arguments, held.draft.unreadable
-
-	ctx, leave := c.enter(ctx)
-	defer leave()
-	decision, err := c.propose(ctx, repeat)
+	decision, err := c.Propose(ctx, event, held.content...)
 	if err == nil {
 		decision.Approval = state
 	}

@@ -296,7 +296,9 @@ impl OperationError for ProposeError {
         match self {
             Self::Append(error) => error.kind(),
             Self::Late(_) | Self::NoLaneFree(_) => ErrorKind::Unreachable,
-            Self::NotAnIntent | Self::NoRandomness(_) | Self::NotAllowed => ErrorKind::Failed,
+            Self::NotAnIntent | Self::NoRandomness(_) | Self::NotAllowed | Self::Unreadable(_) => {
+                ErrorKind::Failed
+            }
         }
     }
 

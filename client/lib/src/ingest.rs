@@ -13,6 +13,7 @@ pub(crate) mod payload;
 pub(crate) mod proposal;
 pub(crate) mod proposer;
 pub(crate) mod source;
+mod tool_maps;
 pub(crate) mod untrusted_target;
 
 pub use active_rules::UnprovenActivation;

@@ -29,6 +29,7 @@ mod verdicts;
 
 use std::{sync::Arc, time::Duration};
 
+use futures::TryFutureExt as _;
 use proofline_client::Proposer;
 use tokio::time::Instant;
 
@@ -228,7 +229,11 @@ impl Authorizer {
             )
             .await?;
         if matches!(found, RequestLookup::NotFound) {
-            let answer = until_current(|| self.take_over(id, caller, recipient)).await?;
+            let answer = until_current(|| {
+                self.take_over(id, caller, recipient)
+                    .map_err(ApiError::asking_to_resend)
+            })
+            .await?;
             if answer.wait.is_none() {
                 return Ok(answer);
             }
@@ -257,12 +262,11 @@ impl Authorizer {
 
         let deadline = until.max(Instant::now()) + UNREACHABLE_TIMEOUT;
         let poll = || {
-            self.verdicts.resolve(
-                Arc::clone(&open),
-                Attempt::Poll { resolved },
-                recipient,
-                deadline,
-            )
+            let attempt = Attempt::Poll { resolved };
+            let answer = self
+                .verdicts
+                .resolve(Arc::clone(&open), attempt, recipient, deadline);
+            answer.map_err(ApiError::asking_to_resend)
         };
         until_current(poll).await
     }
@@ -336,7 +340,7 @@ impl Authorizer {
 }
 
 /// Repeats an attempt whose memory was stale: the relay may first learn that its session has a past,
-/// and then that the past was not local.
+/// and then that the past was not local. One with stale maps is repeated until its deadline.
 async fn until_current<T, F: Future<Output = Result<T, ApiError>>>(
     mut attempt: impl FnMut() -> F,
 ) -> Result<T, ApiError> {
@@ -344,6 +348,7 @@ async fn until_current<T, F: Future<Output = Result<T, ApiError>>>(
     loop {
         match attempt().await {
             Err(problem) if problem.is_stale_memory() && retries.next().is_some() => (),
+            Err(problem) if problem.is_stale_maps() => (),
             answer => return answer,
         }
     }

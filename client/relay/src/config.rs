@@ -65,7 +65,7 @@ pub struct Config {
     /// Directory for the journals and the open requests.
     pub data_dir: PathBuf,
     /// Whether every tool map that registrars have activated applies, besides those in a tenant's
-    /// `tools`. Default: false.
+    /// `tools`, below apply version 7. From that version on they always do. Default: false.
     #[serde(default)]
     pub activated_tool_maps: bool,
     /// The listeners.

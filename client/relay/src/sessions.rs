@@ -8,7 +8,6 @@ pub(crate) mod call_record;
 pub(crate) mod context;
 pub(crate) mod context_store;
 mod erasures;
-mod idle_sessions;
 pub(crate) mod judged_calls;
 pub(crate) mod memory;
 pub(crate) mod missing_results;
@@ -17,6 +16,7 @@ pub(crate) mod prompts;
 pub(crate) mod recall;
 pub(crate) mod remembering;
 pub(crate) mod request_keys;
+mod series;
 pub(crate) mod tool_call;
 pub(crate) mod workspaces;
 
@@ -31,9 +31,9 @@ use proofline_tools::{Call, CallClassifier, Pseudonyms, Workspace};
 use self::{
     context::{ContextUpdate, SessionTree},
     context_store::SessionContexts,
-    idle_sessions::IdleSessions,
     memory::SessionMemory,
     missing_results::MissingResults,
+    series::KnownSeries,
 };
 use crate::{
     delivery::{
@@ -49,7 +49,7 @@ pub(crate) struct Sessions {
     contexts: SessionContexts,
     memory: SessionMemory,
     pub(crate) missing_results: MissingResults,
-    stateless: IdleSessions,
+    series: KnownSeries,
     generation: u64,
     /// Keys do not change while the relay runs.
     keys_fingerprint: OnceLock<Vec<u8>>,
@@ -74,7 +74,7 @@ impl Sessions {
             contexts: SessionContexts::default(),
             memory: SessionMemory::open(directory, memory_bytes_max)?,
             missing_results: MissingResults::default(),
-            stateless: IdleSessions::default(),
+            series: KnownSeries::default(),
             generation: recall::generation(&storage.store)?,
             keys_fingerprint: OnceLock::new(),
             breaker: CircuitBreaker::default(),
@@ -97,12 +97,6 @@ impl Sessions {
     /// Returns a session's tree as it is stored.
     pub(crate) fn tree(&self, caller: &str, session: &str) -> Result<SessionTree, Fault> {
         self.update(caller).tree(session)
-    }
-
-    /// Returns the current session of a stateless MCP client. `owner` is a digest of its caller,
-    /// agent and person.
-    pub(crate) async fn of_stateless_client(&self, owner: &[u8]) -> Result<String, Fault> {
-        self.stateless.current(&self.storage.store, owner).await
     }
 
     /// Returns a classifier that knows the records which earlier results showed of the call's

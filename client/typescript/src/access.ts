@@ -29,9 +29,9 @@ export function tokenOf({ token, token_error }: Answer): string {
   throw new NoToken(`the call has no access token: ${why}`);
 }
 
-/** Whether this code runs within a guarded call. */
-export function isWithinCall(): boolean {
-  return current.getStore() !== undefined;
+/** Returns the answer to the guarded call that this code runs in, if any. */
+export function currentAnswer(): Answer | undefined {
+  return current.getStore();
 }
 
 /** Makes a call the current one within `run`, and all that it starts. */

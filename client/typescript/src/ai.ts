@@ -1,8 +1,19 @@
 /** Authorizes the tool calls of the Vercel AI SDK. */
 
-import { isWithinCall, running } from "./access.js";
+import { running } from "./access.js";
 import { failure, type Permit } from "./permit.js";
 import { shared, type AskOptions, type Relay } from "./relay.js";
+import { resolve } from "./session.js";
+import {
+  gapEvent,
+  guardedFunctions,
+  listedIn,
+  onStartWith,
+  Unguarded,
+  watchRuns,
+} from "./unguarded.js";
+
+export { Unguarded };
 
 /** The call options that the SDK passes to a tool. */
 export interface ToolCall {
@@ -18,7 +29,7 @@ export interface ToolCall {
  */
 export interface GuardToolsOptions extends Omit<
   AskOptions,
-  "session" | "subject" | "prompt" | "id" | "call_id" | "signal"
+  "session" | "subject" | "prompt" | "id" | "call_id" | "signal" | "tool_alias"
 > {
   readonly session?: string | ((call: ToolCall) => string) | undefined;
   readonly subject?: string | ((call: ToolCall) => string) | undefined;
@@ -29,6 +40,11 @@ export interface GuardToolsOptions extends Omit<
    * Generator functions need not be named.
    */
   readonly streaming?: readonly string[] | undefined;
+  /**
+   * The tools that may run without a verdict: those without `execute`, and the
+   * plain ones of sub-agents. The log records that gap.
+   */
+  readonly unguarded?: readonly string[] | undefined;
   readonly relay?: Relay | undefined;
 }
 
@@ -36,28 +52,14 @@ export interface GuardToolsOptions extends Omit<
 const UNNAMED_CLIENT = "ai-sdk-mcp-client";
 
 const warned = new Set<string>();
-/** The functions that `guardTools` has returned. */
-const guardedFunctions = new WeakSet<object>();
-
-/**
- * The SDK has no hook around the tools of an agent that another tool starts. It
- * only tells its telemetry of them, so this says which are not guarded.
- */
-const subAgentWatch = {
-  onStart({ tools = {} }: { tools?: Readonly<Record<string, object>> }): void {
-    if (!isWithinCall()) return;
-    for (const [name, tool] of Object.entries(tools)) {
-      if (isExecutable(tool) && !guardedFunctions.has(tool.execute))
-        warnOnce(
-          `a guarded tool has started an agent whose tool "${name}" does not come from \`guardTools\`: that agent's calls may not be guarded or recorded`,
-        );
-    }
-  },
-};
+/** The sessions whose gap is recorded. It is cleared when it has this many. */
+const GAPS_MAX = 10_000;
+const gaps = new Set<string>();
 
 interface Executable {
   readonly execute: (input: unknown, call: ToolCall) => unknown;
-  readonly metadata?: { readonly clientName?: unknown } | undefined;
+  readonly metadata?:
+    { readonly clientName?: unknown; readonly toolName?: unknown } | undefined;
 }
 
 /**
@@ -65,8 +67,9 @@ interface Executable {
  * report its outcome. A refused call does not run: the model gets the reason as
  * the tool's error.
  *
- * Tools without `execute` run elsewhere, and are not guarded. Nor are those of
- * a sub-agent, until you pass them here too. Both cause a warning.
+ * Tools without `execute` run elsewhere, and cannot be guarded. Nor are those of
+ * a sub-agent, until you pass them here too. Both throw `Unguarded`, unless the
+ * option `unguarded` lists them.
  */
 export function guardTools<Tools extends Readonly<Record<string, object>>>(
   tools: Tools,
@@ -80,13 +83,13 @@ export function guardTools<Tools extends Readonly<Record<string, object>>>(
       `\`streaming\` names "${unknown}", which is not one of the tools: ${Object.keys(tools).join(", ")}`,
     );
 
-  watchSubAgents();
+  watchRuns();
   const guarded = Object.entries(tools).map(
     ([name, tool]): [string, object] => {
       if (!isExecutable(tool)) {
-        warnOnce(
-          `the tool "${name}" has no \`execute\`: it is not guarded or recorded`,
-        );
+        if (options.unguarded?.includes(name) !== true)
+          throw new Unguarded(name, "has no `execute`");
+        onStartWith.set(tool, () => recordGap(options));
         return [name, tool];
       }
 
@@ -98,29 +101,63 @@ export function guardTools<Tools extends Readonly<Record<string, object>>>(
   return Object.fromEntries(guarded) as Tools;
 }
 
-/** Does what the SDK's `registerTelemetry` does, without importing the SDK. */
-function watchSubAgents(): void {
-  const registry = globalThis as { AI_SDK_TELEMETRY_INTEGRATIONS?: object[] };
-  const integrations = (registry.AI_SDK_TELEMETRY_INTEGRATIONS ??= []);
-  if (!integrations.includes(subAgentWatch)) integrations.push(subAgentWatch);
+/** If only a tool call tells the session, the first one records its gap. */
+async function recordGap(
+  { unguarded = [], relay, ...options }: GuardToolsOptions,
+  call?: ToolCall,
+): Promise<void> {
+  const { session, subject, parent_session, agent, purpose } = options;
+  const needsCall = [session, subject].some((it) => typeof it === "function");
+  if (unguarded.length === 0 || (needsCall && !call)) return;
+
+  const context = {
+    session: typeof session === "function" ? call && session(call) : session,
+    subject: typeof subject === "function" ? call && subject(call) : subject,
+    parent_session,
+    agent,
+    purpose,
+  };
+  const { id } = resolve(context.session, { parent: parent_session });
+  const key = JSON.stringify([id, unguarded]);
+  if (gaps.has(key)) return;
+
+  if (gaps.size >= GAPS_MAX) gaps.clear();
+  gaps.add(key);
+  await (relay ?? shared()).record(gapEvent(unguarded), context);
 }
 
 function guardedExecute(
   name: string,
   tool: Executable,
-  { session, subject, prompt, streaming, relay, ...options }: GuardToolsOptions,
+  given: GuardToolsOptions,
 ): Executable["execute"] {
+  const { session, subject, prompt, streaming, unguarded, relay, ...options } =
+    given;
   const server = options.server ?? serverOf(name, tool);
-  const ask = async (input: unknown, call: ToolCall): Promise<Permit> =>
-    (relay ?? shared()).ask(name, input, {
-      ...options,
-      server,
-      session: typeof session === "function" ? session(call) : session,
-      subject: typeof subject === "function" ? subject(call) : subject,
-      prompt: typeof prompt === "function" ? prompt(call) : prompt,
-      call_id: call.toolCallId,
-      signal: call.abortSignal,
-    });
+
+  // The application chooses the key under which the model sees a server's tool.
+  const ownName = tool.metadata?.toolName;
+  const isRenamed = typeof ownName === "string" && ownName !== name;
+
+  const ask = async (input: unknown, call: ToolCall): Promise<Permit> => {
+    await recordGap(given, call);
+    const permit = await (relay ?? shared()).ask(
+      isRenamed ? ownName : name,
+      input,
+      {
+        ...options,
+        server,
+        tool_alias: isRenamed ? name : undefined,
+        session: typeof session === "function" ? session(call) : session,
+        subject: typeof subject === "function" ? subject(call) : subject,
+        prompt: typeof prompt === "function" ? prompt(call) : prompt,
+        call_id: call.toolCallId,
+        signal: call.abortSignal,
+      },
+    );
+    listedIn.set(permit.answer, unguarded ?? []);
+    return permit;
+  };
 
   // The SDK checks the return value synchronously, so a promise cannot resolve
   // to a stream of results.

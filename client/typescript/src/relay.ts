@@ -47,6 +47,8 @@ interface ContextOptions {
 export interface AskOptions extends ContextOptions, EncodingOptions {
   /** The MCP server that has the tool. */
   readonly server?: string | undefined;
+  /** The name that the model saw, if the server's own name is another. */
+  readonly tool_alias?: string | undefined;
   /**
    * The agent's own id for the call, which hooks and telemetry also report.
    */

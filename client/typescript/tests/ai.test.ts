@@ -302,10 +302,9 @@ test("an MCP tool's server name and whole result are sent", async () => {
   });
 });
 
-test("a tool that cannot be guarded is named at the start", async () => {
-  const warning = once(process, "warning");
+test("a tool that cannot be guarded must be listed", () => {
+  const tools = { web_search: {} };
 
-  guardTools({ web_search: {} });
-
-  assert.match(String((await warning)[0]), /"web_search" has no `execute`/);
+  assert.throws(() => guardTools(tools), /"web_search" has no `execute`/);
+  assert.deepEqual(guardTools(tools, { unguarded: ["web_search"] }), tools);
 });

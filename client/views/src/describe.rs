@@ -460,6 +460,13 @@ pub fn action_detail(action: &Action) -> String {
             if command.enabled { "on" } else { "off" },
             command.reason
         ),
+        Action::SetMapExemption(command) => format!(
+            "{} collector {} {} the tool maps: {}",
+            if command.exempt { "exempt" } else { "bind" },
+            command.collector_id,
+            if command.exempt { "from" } else { "to" },
+            command.reason
+        ),
         Action::ChangePseudonymKeys(command) => {
             let add = command
                 .add

@@ -56,7 +56,7 @@ pub(crate) async fn each_read(
 }
 
 /// Passes the verified entries of any number of keys to `each`, with the outcomes of their calls.
-pub(crate) async fn each_entry(
+pub async fn each_entry(
     keys: &[v1::Key],
     window: &Window,
     connection: &Connection,

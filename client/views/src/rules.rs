@@ -217,12 +217,12 @@ pub enum RuleMode {
     Observe,
 }
 
-impl From<&Rule> for RuleSummary {
-    fn from(rule: &Rule) -> Self {
+impl RuleSummary {
+    pub fn new(rule: &Rule, apply_version: u32) -> Self {
         Self {
             id: rule.id.clone(),
             containment: rule.consequence.name(),
-            on_error: rule.on_error.name(),
+            on_error: rule.on_error(apply_version).name(),
             severity: rule.severity.label().to_ascii_lowercase(),
             mode: if rule.mode == Mode::Observe {
                 RuleMode::Observe
@@ -255,10 +255,10 @@ pub enum RuleDetail {
 
 impl RuleDetail {
     /// Looks an id up in a set, then among the built-in findings and the shipped rules.
-    pub fn find(id: &str, set: Option<&RuleSet>) -> Option<Self> {
+    pub fn find(id: &str, set: Option<&RuleSet>, apply_version: u32) -> Option<Self> {
         let in_set = |set: &RuleSet| {
             Some(Self::Rule {
-                summary: set.rules().find(|rule| rule.id == id)?.into(),
+                summary: RuleSummary::new(set.rule(id)?, apply_version),
                 source: set.source(id).unwrap_or_default().to_owned(),
             })
         };

@@ -2,9 +2,13 @@
 //! without the rest of the ledger.
 
 mod bundle;
+mod glob;
 pub mod limits;
 
-pub use bundle::{BundleFile, MalformedBundle, pack_bundle, tool_maps_digest, unpack_bundle};
+pub use bundle::{
+    BundleFile, MalformedBundle, NO_TOOL_MAPS, pack_bundle, tool_maps_digest, unpack_bundle,
+};
+pub use glob::matches_glob;
 
 use crate::limits::{EVENT_LIST_MAX, ID_BYTES_MAX};
 

@@ -33,7 +33,13 @@ commands! { |ledger, writes, context|
     changes Collector(&request.collector_id) =>
         register_collector(writes, request, context.index, ledger.log.version);
     [1 Registrar from 7] SetPrivacyCheck(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        set_privacy_check(writes, request);
+        change_collector(writes, &request.tenant_id, &request.collector_id, &request.reason, |row| {
+            row.privacy_check = request.enabled;
+        });
+    [1 Registrar from 7] SetMapExemption(request) of Tenant(&request.tenant_id), changes NoSigner =>
+        change_collector(writes, &request.tenant_id, &request.collector_id, &request.reason, |row| {
+            row.map_exempt = request.exempt;
+        });
     [1 Registrar from 1]
     RevokeCollector(request) of NoTenant, changes Collector(&request.collector_id) =>
         revoke_collector(writes, &request.collector_id, context.index);
@@ -73,10 +79,12 @@ fn register_collector(
         revoked_at: None,
         privacy_check: Feature::PrivacyCheck.is_in(version),
         follows_key_list: Feature::PseudonymKeys.is_in(version),
+        map_exempt: false,
     };
     if let Some(known) = writes.read::<CollectorRow>(Table::Collectors, &key)? {
         row.privacy_check = known.privacy_check;
         row.follows_key_list = known.follows_key_list;
+        row.map_exempt = known.map_exempt;
 
         // A collector cannot change tenants, because its lanes and receipts belong to the tenant.
         if known
@@ -96,23 +104,26 @@ fn register_collector(
     Ok(())
 }
 
-fn set_privacy_check(
+fn change_collector(
     writes: &mut WriteSet<'_>,
-    request: &v1::SetPrivacyCheck,
+    tenant: &str,
+    collector: &str,
+    reason: &str,
+    change: impl FnOnce(&mut CollectorRow),
 ) -> Result<(), ApplyError> {
-    check_reason(&request.reason)?;
+    check_reason(reason)?;
 
-    let key = key::text(&request.collector_id);
+    let key = key::text(collector);
     let is_of_tenant = |row: &CollectorRow| {
         let registration = row.registration.as_ref();
-        registration.is_some_and(|it| it.tenant_id == request.tenant_id)
+        registration.is_some_and(|it| it.tenant_id == tenant)
     };
     let known = writes.read::<CollectorRow>(Table::Collectors, &key)?;
     let Some(mut row) = known.filter(is_of_tenant) else {
-        return Err(unknown("collector of the tenant", &request.collector_id).into());
+        return Err(unknown("collector of the tenant", collector).into());
     };
 
-    row.privacy_check = request.enabled;
+    change(&mut row);
     writes.put(Table::Collectors, key, &row);
     Ok(())
 }

@@ -34,6 +34,7 @@ use crate::events::loss_reports;
 use crate::events::notices;
 use crate::events::quota;
 use crate::events::tokens;
+use crate::events::tool_maps::{self, MapReading};
 use crate::ids::{EntryIndex, Epoch, Sequence};
 use crate::model::apply_error::ApplyError;
 use crate::model::event::{EventRejection, ParsedEvent};
@@ -160,6 +161,7 @@ struct AdmittedEvent<'a> {
     event: &'a v1::Event,
     exact: &'a Bytes,
     session: Option<Slot>,
+    reading: MapReading,
 }
 
 /// Applies the next batch of a lane.
@@ -250,8 +252,13 @@ impl BatchApplier<'_> {
             return Ok(Err(EventRejection::duplicate(first)));
         }
 
-        if let RequestMatch::Rejected(rejection) = requests::find(&ledger.log, writes, event)? {
+        let request = requests::find(&ledger.log, writes, event)?;
+        if let RequestMatch::Rejected(rejection) = request {
             return Ok(Err(rejection));
+        }
+        let reading = tool_maps::check(ledger, &self.collector, event, &request);
+        if reading == MapReading::Stale {
+            return Ok(Err(v1::RejectionReason::StaleToolMaps.into()));
         }
 
         let Some(claim) = SessionClaim::of(event) else {
@@ -259,6 +266,7 @@ impl BatchApplier<'_> {
                 event,
                 exact,
                 session: None,
+                reading,
             }));
         };
         if claim.agent.is_empty() && !self.may_write_for_agent_of(ledger, writes, claim)? {
@@ -284,6 +292,7 @@ impl BatchApplier<'_> {
             event,
             exact,
             session: Some(slot),
+            reading,
         });
         Ok(admitted.map_err(EventRejection::from))
     }
@@ -316,6 +325,7 @@ impl BatchApplier<'_> {
             event,
             exact,
             session,
+            reading,
         } = admitted;
         let agent = agent_of(ledger, admitted);
 
@@ -342,6 +352,7 @@ impl BatchApplier<'_> {
         // Observe and decide.
         let request = requests::find(&ledger.log, writes, event)?;
         let mut observed = facts::observe(ledger, writes, event, &agent, session)?;
+        observed.is_unread = reading == MapReading::Missing;
         observed.has_other_keys = collector_memory::note_keys(writes, collector_id, event)?;
         if let Some(mark) = &event.filtered {
             let collector = self.collector.registration;

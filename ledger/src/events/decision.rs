@@ -9,11 +9,12 @@
 //! 4. the approval that those rules require, which is requested, consumed, or left to a
 //!    confirmation in the agent.
 //!
+//! An intent that the tool maps have not read starts without a verdict, so it ends without ALLOW.
 //! A self-test gets the findings of a real call, but changes nothing and is always denied.
 
 use proofline_proto::built_in::{
-    AWAITS_CONFIRMATION, CONFIRMED_IN_AGENT, CONFIRMED_WITH_PASSKEY, OTHER_TENANT_KEYS,
-    PAID_ABOVE_AUTHORIZATION, SELF_TEST, UNMATCHED_OUTCOME,
+    AWAITS_CONFIRMATION, CONFIRMED_IN_AGENT, CONFIRMED_WITH_PASSKEY, NOT_READ_BY_TOOL_MAPS,
+    OTHER_TENANT_KEYS, PAID_ABOVE_AUTHORIZATION, RECORDS_UNKNOWN, SELF_TEST, UNMATCHED_OUTCOME,
 };
 use proofline_proto::{feature::Feature, risk::EXCEPTION_PREFIX, v1};
 use v1::{AgentState, ContainmentAction, FindingKind, TargetKind, Verdict};
@@ -156,7 +157,7 @@ fn needs_scope(ledger: &Ledger, observed: &Observation<'_>) -> bool {
         event: Some(observed.event),
     };
     let stops = |fired: &FiredRule<'_>| {
-        fired.rule.mode == Mode::Enforce && fired.consequence() != Consequence::Alert
+        fired.rule.mode == Mode::Enforce && fired.consequence != Consequence::Alert
     };
     ledger
         .rules
@@ -185,6 +186,12 @@ struct RuleMatch {
 impl DecisionBuilder<'_> {
     /// Applies the built-in checks, which are independent of the rule set.
     fn apply_built_in(&mut self, ledger: &Ledger, cover: &Coverage, observed: &Observation<'_>) {
+        if observed.is_unread {
+            self.verdict = Verdict::Unspecified;
+            self.findings
+                .push(built_in(NOT_READ_BY_TOOL_MAPS, v1::Severity::Medium));
+        }
+
         let is_live = !self.event.history;
         match observed.agent_state {
             Some(AgentState::Decommissioned | AgentState::Suspended) if !is_live => (),
@@ -292,7 +299,7 @@ impl DecisionBuilder<'_> {
 
     /// Denies a self-test. Its finding is critical if the call would have been allowed.
     fn close_self_test(&mut self) {
-        let severity = if self.verdict == Verdict::Allow {
+        let severity = if matches!(self.verdict, Verdict::Allow | Verdict::Unspecified) {
             v1::Severity::Critical
         } else {
             v1::Severity::Info
@@ -345,6 +352,13 @@ impl DecisionBuilder<'_> {
             .collect();
         let has_matches = !matches.is_empty();
         let approver = approver_of(&matches, rules);
+        if matches
+            .iter()
+            .any(|it| it.because == FireReason::UnknownRecords)
+        {
+            self.findings
+                .push(built_in(RECORDS_UNKNOWN, v1::Severity::Medium));
+        }
 
         let mut to_approve = Vec::new();
         for fired in matches {
@@ -557,14 +571,14 @@ impl RuleMatch {
         Self {
             rule: fired.rule.clone(),
             because: fired.because,
-            consequence: fired.consequence(),
+            consequence: fired.consequence,
         }
     }
 
     fn kind(&self) -> FindingKind {
         match self.because {
             FireReason::Matched => FindingKind::Match,
-            FireReason::Erred => FindingKind::RuleError,
+            FireReason::Erred | FireReason::UnknownRecords => FindingKind::RuleError,
         }
     }
 
@@ -597,6 +611,7 @@ fn is_always_kept(finding: &v1::Finding) -> bool {
     let others = [
         PAID_ABOVE_AUTHORIZATION,
         UNMATCHED_OUTCOME,
+        NOT_READ_BY_TOOL_MAPS,
         AWAITS_CONFIRMATION,
         CONFIRMED_IN_AGENT,
         CONFIRMED_WITH_PASSKEY,

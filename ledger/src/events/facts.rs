@@ -112,6 +112,8 @@ pub(crate) struct Observation<'a> {
     pub(crate) covering_approval: Option<u64>,
     /// Whether another collector of its tenant has used other keys.
     pub(crate) has_other_keys: bool,
+    /// Whether it is an intent that the tool maps in force should have read, and have not.
+    pub(crate) is_unread: bool,
     /// For a duplicate report of a call, the first report.
     pub(crate) first: Option<FirstReport>,
     now: UnixNanos,
@@ -252,6 +254,10 @@ pub(crate) fn observe<'a>(
         facts.scope_covers = Some(chosen.is_some());
         covering_approval = chosen.or(covering_approval);
     }
+    if Feature::UnknownFacts.is_in(version) {
+        facts.purpose_unknown = Some(context.has_unknown_purpose(writes, &event.tenant_id)?);
+        session::track_uncounted(session.as_mut(), event, &act, &mut facts);
+    }
     if let Some(row) = &mut agent_counts {
         row.now.count(&act, &first_uses, &mut facts);
     }
@@ -284,6 +290,7 @@ pub(crate) fn observe<'a>(
                 .as_ref()
                 .is_some_and(|intent| intent.awaited_confirmation),
         has_other_keys: false,
+        is_unread: false,
         is_overpaid: false,
         relations: None,
         covering_approval,

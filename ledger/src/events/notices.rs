@@ -153,12 +153,9 @@ fn holding_finding<'a>(ledger: &Ledger, decision: &'a v1::Decision) -> Option<&'
     let has_feature = Feature::AnswerNotices.is_in(ledger.log.version);
     let rules = ledger.rules.as_ref().filter(|_| has_feature)?;
     let holds = |finding: &&v1::Finding| {
-        let rule = rules.rule(&finding.rule_id);
-        let consequence = rule.map(|rule| match finding.kind() {
-            FindingKind::RuleError => rule.on_error,
-            _ => rule.consequence,
-        });
-        is_notifiable(finding) && consequence == Some(Consequence::RequireApproval)
+        // The call is held, so a rule that would deny has only held it for its unknown records.
+        let consequence = rules.consequence_of(finding, ledger.log.version);
+        is_notifiable(finding) && consequence >= Some(Consequence::RequireApproval)
     };
 
     decision.findings.iter().filter(holds).min_by_key(|it| {

@@ -177,7 +177,7 @@ type Check = fn(&v1::Event) -> bool;
 
 /// The checks in order, each with its field and requirement. Field names are recorded in entries,
 /// so changing a name or the order needs a new apply version.
-const PARTS: [(&str, Check); 24] = [
+const PARTS: [(&str, Check); 25] = [
     ("event_id: 16 bytes", |event| event.event_id.len() == 16),
     ("tenant_id: an id", |event| is_identifier(&event.tenant_id)),
     ("vantage: one of the contract's", |event| {
@@ -275,6 +275,9 @@ const PARTS: [(&str, Check); 24] = [
     ("filtered: a fingerprint of 4 bytes, or none", |event| {
         let mark = event.filtered.as_ref();
         mark.is_none_or(|mark| matches!(mark.pseudonym_key.len(), 0 | 4))
+    }),
+    ("tool_maps_digest: 32 bytes, or none", |event| {
+        matches!(event.tool_maps_digest.len(), 0 | 32)
     }),
 ];
 

@@ -9,6 +9,7 @@ mod containment;
 mod decisions;
 mod intents;
 mod lanes;
+mod series;
 mod signatures;
 mod succession;
 mod tenant_lists;
@@ -46,6 +47,7 @@ pub use decisions::{
 };
 pub use intents::{UnresolvedPage, UnresolvedQuery, carried_out, rejected, unresolved};
 pub use lanes::{find_events, lane_events};
+pub use series::current_session;
 pub use signatures::signatures;
 pub use succession::{
     command_index, first_receipt, genesis, grants_of, is_unconfirmed, logs, loss_reports,
@@ -282,6 +284,7 @@ fn collector_summary(row: CollectorRow) -> v1::CollectorSummary {
         valid_from_index: row.valid_from,
         revoked_at_index: row.revoked_at.unwrap_or(0),
         privacy_check: row.privacy_check,
+        map_exempt: row.map_exempt,
     }
 }
 

@@ -133,9 +133,8 @@ pub struct Rule {
     pub consequence: Consequence,
     /// `@severity`.
     pub severity: v1::Severity,
-    /// `@on_error`. By default, an error in a critical rule has the rule's own consequence, and an
-    /// error in any other rule alerts.
-    pub on_error: Consequence,
+    /// `@on_error`.
+    pub(super) stated_on_error: Option<Consequence>,
     /// `@mode`.
     pub mode: Mode,
     /// `@asi`: entries of the OWASP list, comma-separated.
@@ -152,6 +151,18 @@ impl Rule {
     #[must_use]
     pub fn stops(&self) -> bool {
         self.consequence != Consequence::Alert
+    }
+
+    /// Returns the consequence of an evaluation error in a log of this apply version. By default
+    /// it is that of a match, but only a critical rule contains anything.
+    #[must_use]
+    pub fn on_error(&self, version: u32) -> Consequence {
+        match self.stated_on_error {
+            Some(stated) => stated,
+            None if self.severity == v1::Severity::Critical => self.consequence,
+            None if Feature::ErrorsStop.is_in(version) => self.consequence.min(Consequence::Deny),
+            None => Consequence::Alert,
+        }
     }
 
     /// Reads the annotations of a policy. An invalid value is replaced by a placeholder until the
@@ -224,20 +235,12 @@ impl Rule {
             return Err(faults);
         }
 
-        let consequence = consequence.unwrap_or(Consequence::Alert);
-        let by_default = if severity == v1::Severity::Critical {
-            consequence
-        } else {
-            Consequence::Alert
-        };
         let text = |name| annotation(policy, name).unwrap_or_default().to_owned();
-        let on_error = on_error.unwrap_or(by_default);
-
         Ok(Self {
             id,
-            consequence,
+            consequence: consequence.unwrap_or(Consequence::Alert),
             severity,
-            on_error,
+            stated_on_error: on_error,
             mode,
             asi: text("asi"),
             description: text("description"),

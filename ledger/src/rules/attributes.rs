@@ -154,7 +154,7 @@ pub(super) const ATTRIBUTES: &[Attribute] = attributes! {
         turn_calls turn_writes refusals_here failures_here reads_here credential_age_s credential_ttl_s agent_calls_hour agent_tokens_hour agent_denied_hour
         agent_new_tools_hour agent_new_resources_hour agent_new_credentials_hour step_up_age_s
     }
-    OptionalBool { approval_covers amount_in_purpose untrusted_target read_free_text history scope_covers unsourced_local }
+    OptionalBool { approval_covers amount_in_purpose untrusted_target read_free_text history scope_covers unsourced_local purpose_unknown records_unknown }
     OptionalLong { session_denied_recent session_spawned_recent reach_outside_development repeats }
     OptionalText { effect outline }
     EventText { verified_workload verified_instance verified_repository verified_revision reported_model }
@@ -166,8 +166,14 @@ const ADDED_IN_4: [&str; 3] = ["effect", "outline", "scope_covers"];
 /// Those that apply version 5 added, beside the attributes of the person.
 const ADDED_IN_5: [&str; 2] = ["repeats", "unsourced_local"];
 
+/// Those that apply version 7 added.
+const ADDED_IN_7: [&str; 2] = ["purpose_unknown", "records_unknown"];
+
 /// The schema of the newest apply version, in Cedar's own notation.
 pub(crate) static SCHEMA: LazyLock<String> = LazyLock::new(|| schema(ATTRIBUTES.iter()));
+
+/// The schema of apply version 6.
+pub(super) static SCHEMA_6: LazyLock<String> = LazyLock::new(|| schema(before_7()));
 
 /// The schema of apply version 5.
 pub(super) static SCHEMA_5: LazyLock<String> = LazyLock::new(|| schema(before_6()));
@@ -184,10 +190,14 @@ pub(super) static SCHEMA_3: LazyLock<String> =
 pub(crate) static BASE_SCHEMA: LazyLock<String> =
     LazyLock::new(|| schema(before_5().filter(|attribute| !attribute.is_optional())));
 
-fn before_6() -> impl Iterator<Item = &'static Attribute> {
+fn before_7() -> impl Iterator<Item = &'static Attribute> {
     ATTRIBUTES
         .iter()
-        .filter(|it| !matches!(it.read, Accessor::EventText(_)))
+        .filter(|it| !ADDED_IN_7.contains(&it.name))
+}
+
+fn before_6() -> impl Iterator<Item = &'static Attribute> {
+    before_7().filter(|it| !matches!(it.read, Accessor::EventText(_)))
 }
 
 fn before_5() -> impl Iterator<Item = &'static Attribute> {

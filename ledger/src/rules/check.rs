@@ -13,7 +13,9 @@ use miette::Diagnostic;
 use proofline_proto::feature::Feature;
 
 use super::annotations::{Rule, annotation};
-use super::attributes::{ATTRIBUTES, Attribute, BASE_SCHEMA, SCHEMA, SCHEMA_3, SCHEMA_4, SCHEMA_5};
+use super::attributes::{
+    ATTRIBUTES, Attribute, BASE_SCHEMA, SCHEMA, SCHEMA_3, SCHEMA_4, SCHEMA_5, SCHEMA_6,
+};
 use super::exception::Exception;
 use super::fault::{RuleFault, RuleProblem, line_and_column};
 use super::guard::Guard;
@@ -48,6 +50,7 @@ pub(super) struct CheckedPolicy {
 /// The Cedar objects shared by all rule sets.
 struct CedarEnvironment {
     schema: Schema,
+    schema_6: Schema,
     schema_5: Schema,
     schema_4: Schema,
     schema_3: Schema,
@@ -66,6 +69,7 @@ static CEDAR: LazyLock<CedarEnvironment> = LazyLock::new(|| {
 impl CedarEnvironment {
     fn new() -> Result<Self, Box<dyn std::error::Error>> {
         let (schema, _) = Schema::from_cedarschema_str(&SCHEMA)?;
+        let (schema_6, _) = Schema::from_cedarschema_str(&SCHEMA_6)?;
         let (schema_5, _) = Schema::from_cedarschema_str(&SCHEMA_5)?;
         let (schema_4, _) = Schema::from_cedarschema_str(&SCHEMA_4)?;
         let (schema_3, _) = Schema::from_cedarschema_str(&SCHEMA_3)?;
@@ -78,6 +82,7 @@ impl CedarEnvironment {
 
         Ok(Self {
             schema,
+            schema_6,
             schema_5,
             schema_4,
             schema_3,
@@ -103,8 +108,10 @@ fn of_set(fault: RuleFault) -> Vec<RuleProblem> {
 /// Reads a text and checks everything that can be checked without facts.
 pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RuleProblem>> {
     let cedar = &*CEDAR;
-    let (bytes_max, rules_max, schema) = if Feature::WorkloadFacts.is_in(version) {
+    let (bytes_max, rules_max, schema) = if Feature::UnknownFacts.is_in(version) {
         (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, &cedar.schema)
+    } else if Feature::WorkloadFacts.is_in(version) {
+        (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, &cedar.schema_6)
     } else if Feature::PersonFacts.is_in(version) {
         (BUNDLE_BYTES_MAX, BUNDLE_RULES_MAX, &cedar.schema_5)
     } else if Feature::Outlines.is_in(version) {

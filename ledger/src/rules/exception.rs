@@ -109,7 +109,7 @@ impl Exception {
             id,
             consequence,
             severity: v1::Severity::Info,
-            on_error: consequence,
+            stated_on_error: Some(consequence),
             mode: Mode::Enforce,
             asi: String::new(),
             description: exception.describe(consequence, policy),
@@ -222,6 +222,23 @@ impl RuleSet {
         (shared, tenants)
     }
 
+    /// Returns a sentence for each exception that no call can match at this time or later.
+    #[must_use]
+    pub fn dead_exceptions(&self, now: UnixNanos) -> Vec<String> {
+        let is_url =
+            |name: &str| name.contains("://") || name.contains('@') || name.ends_with(".git");
+        let problem = |it: &Exception| match it.risk.repository.as_deref() {
+            _ if it.expires <= now => Some(format!("{} has expired: remove or renew it", it.id)),
+            Some(name) if is_url(name) => Some(format!(
+                "{} never matches: write the repository {name:?} as HOST/PATH, such as \
+                 github.com/acme/shop",
+                it.id
+            )),
+            Some(_) | None => None,
+        };
+        self.exceptions.iter().filter_map(problem).collect()
+    }
+
     /// Returns the tenant of an exception; `None` for a rule.
     #[must_use]
     pub fn tenant_of(&self, id: &str) -> Option<&str> {
@@ -244,16 +261,14 @@ impl RuleSet {
         let count = fired.len();
         fired.retain(|it| {
             it.rule.mode == Mode::Observe
-                || it.because == FireReason::Erred
-                || it.consequence() != Consequence::RequireApproval
+                || it.because != FireReason::Matched
+                || it.consequence != Consequence::RequireApproval
                 || remaining.iter().any(|other| other.rule.id == it.rule.id)
         });
 
         if fired.len() < count {
-            fired.extend(exceptions.into_iter().map(|rule| FiredRule {
-                rule,
-                because: FireReason::Matched,
-            }));
+            let matched = |rule| FiredRule::new(rule, FireReason::Matched, input);
+            fired.extend(exceptions.into_iter().map(matched));
             fired.sort_by_key(|it| it.rule.id.as_str());
             fired.dedup_by_key(|it| it.rule.id.as_str());
         }

@@ -3,7 +3,7 @@
 //! The workload and the model are read from the event. Its entry holds them already, so they need no
 //! place among the computed facts.
 
-use proofline_proto::{relayed::VERIFIED_AGENT, v1};
+use proofline_proto::{feature::Feature, relayed::VERIFIED_AGENT, v1};
 
 /// The input of one evaluation.
 #[derive(Clone, Copy)]
@@ -20,6 +20,12 @@ impl<'a> From<&'a v1::Facts> for RuleInput<'a> {
 }
 
 impl<'a> RuleInput<'a> {
+    /// Returns the apply version as far as evaluation depends on it. The facts alone must reproduce
+    /// a decision, and each event has `purpose_unknown` from the version in which errors stop.
+    pub(super) fn apply_version(self) -> u32 {
+        Feature::ErrorsStop.version() - u32::from(self.facts.purpose_unknown.is_none())
+    }
+
     pub(super) fn verified_workload(self) -> Option<&'a str> {
         Some(&self.verified_agent()?.spiffe_id)
     }

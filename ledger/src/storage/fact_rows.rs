@@ -130,6 +130,9 @@ pub(crate) struct SessionTraits {
     /// [`crate::storage::sets::Set::SessionCredential`].
     #[prost(string, tag = "15")]
     pub(crate) credential_id: String,
+    /// The tools that returned records which could not be counted, each after its server.
+    #[prost(string, repeated, tag = "16")]
+    pub(crate) uncounted_tools: Vec<String>,
 }
 
 /// How many distinct resources of a system a session read.

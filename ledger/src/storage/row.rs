@@ -110,6 +110,9 @@ pub(crate) struct CollectorRow {
     /// It was first registered when the ledger listed pseudonym keys.
     #[prost(bool, tag = "5")]
     pub(crate) follows_key_list: bool,
+    /// Its calls can be allowed although no tool map has read them.
+    #[prost(bool, tag = "6")]
+    pub(crate) map_exempt: bool,
 }
 
 /// A row of [`Table::Quotas`].

@@ -298,7 +298,7 @@ pub(super) fn timeline(
 
 fn verdict(verdict: Verdict) -> &'static str {
     match verdict {
-        Verdict::Unspecified => "history",
+        Verdict::Unspecified => "no verdict",
         Verdict::Allow => "allowed",
         Verdict::Deny => "denied",
         Verdict::RequireApproval => "needs approval",

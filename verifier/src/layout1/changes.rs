@@ -245,6 +245,7 @@ fn cells(action: &Action) -> Option<(&'static str, String, String, &str)> {
         | Action::ActivateExceptions(_)
         | Action::ChangePseudonymKeys(_)
         | Action::SetPrivacyCheck(_)
+        | Action::SetMapExemption(_)
         | Action::WithdrawErasure(_)
         | Action::SignOffReview(_) => return None,
     })

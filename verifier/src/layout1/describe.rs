@@ -116,6 +116,7 @@ pub(crate) fn change(action: &Action) -> Option<&'static str> {
         | Action::ActivateExceptions(_)
         | Action::ChangePseudonymKeys(_)
         | Action::SetPrivacyCheck(_)
+        | Action::SetMapExemption(_)
         | Action::WithdrawErasure(_)
         | Action::SignOffReview(_) => return None,
     })

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use proofline_client::Client;
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use proofline_tools::{LOG_PREFIX, MapChoice, MapSelection, ToolMap};
 use proofline_views::{Connection, error::could_not_check};
 
@@ -37,13 +37,13 @@ impl ToolMapArguments {
     /// Reads the maps as this release ships them.
     pub(crate) fn load(&self) -> Result<LoadedMaps> {
         Ok(LoadedMaps {
-            selection: select(&self.choices()?, None, 0)?,
+            selection: complete(MapSelection::new(&self.choices()?, None, 0)?)?,
             apply_version: 0,
         })
     }
 
-    /// Reads the maps. A map of the log replaces the shipped one of its name. `collector_id` is
-    /// empty for a reader.
+    /// Reads a collector's maps. A map of the log replaces the shipped one of its name, and from
+    /// apply version 7 all activated ones apply.
     pub(crate) async fn load_from_log(
         &self,
         connection: &Connection,
@@ -70,31 +70,42 @@ impl ToolMapArguments {
         let apply_version = rules.apply_version;
         let index = rules.rule_set.as_ref().map_or(0, |set| set.activated_index);
         let choices = choose(&choices, rules.bundle.as_ref());
-        let is_needed = rules.bundle.is_some() && !choices.is_empty();
-        let bundle = if collector_id.is_empty() {
-            // Only a collector gets the entry to prove. A reader records nothing with these maps.
-            rules.bundle
-        } else if is_needed {
+        let is_chosen = !choices.is_empty() || Feature::MapsInForce.is_in(apply_version);
+        let bundle = if rules.bundle.is_some() && is_chosen {
             client.proven_bundle(&connection.policy()?, rules).await?
         } else {
             None
         };
 
+        let selection = MapSelection::in_force(&choices, bundle.as_ref(), index, apply_version)?;
+        if let Some(warning) = selection.overruled_warning() {
+            errln!("warning: {warning}");
+        }
         Ok(LoadedMaps {
-            selection: select(&choices, bundle.as_ref(), index)?,
+            selection: complete(selection)?,
             apply_version,
         })
     }
 
-    /// Reads these maps and all that are activated, as a relay with `activated_tool_maps` does.
+    /// Reads the activated maps as they would be with these on top. Nothing is recorded with them,
+    /// so they need no proof.
     pub(crate) async fn load_with_activated(&self, connection: &Connection) -> Result<LoadedMaps> {
-        self.load_choosing(
-            connection,
-            &connection.client,
-            "",
-            MapChoice::with_activated,
-        )
-        .await
+        let choices = self.choices()?;
+        let rules = connection
+            .client
+            .active_rules("", 0)
+            .await?
+            .unwrap_or_default();
+
+        let bundle = rules.bundle.as_ref();
+        let index = rules.rule_set.as_ref().map_or(0, |set| set.activated_index);
+        let mut selection =
+            MapSelection::new(&MapChoice::over_activated(&choices, bundle), bundle, index)?;
+        selection.raise_apply_version(rules.apply_version);
+        Ok(LoadedMaps {
+            selection: complete(selection)?,
+            apply_version: rules.apply_version,
+        })
     }
 
     /// Like [`Self::load_with_activated`], for a command that also works without a ledger.
@@ -132,12 +143,7 @@ impl ToolMapArguments {
     }
 }
 
-fn select(
-    choices: &[MapChoice],
-    bundle: Option<&v1::RuleBundle>,
-    index: u64,
-) -> Result<MapSelection> {
-    let selection = MapSelection::new(choices, bundle, index)?;
+fn complete(selection: MapSelection) -> Result<MapSelection> {
     if let Some(name) = &selection.missing {
         bail!(
             "the log has no tool map {name:?}: registrars add it with `proofline rules activate \
@@ -164,6 +170,7 @@ fn read(given: &Path) -> Result<MapChoice> {
         .with_context(|| format!("{} is not a tool map", given.display()))?;
     map.warnings()
         .iter()
+        .chain(&map.missing_units())
         .for_each(|warning| errln!("warning: {}: {warning}", given.display()));
     Ok(map)
 }

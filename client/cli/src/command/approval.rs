@@ -255,10 +255,15 @@ async fn show(intent: u64, tenant: &str, connection: &Connection) -> Result<Comm
         .into_iter()
         .map(|answer| ("answer", answer));
     let resources = request.intent.iter().flat_map(|it| &it.resources);
+    let commits = request
+        .intent
+        .as_ref()
+        .and_then(|it| it.unknown_commits_notice());
     let fields = names
         .into_iter()
         .zip(row(&request, call_line(&request)))
         .chain(resources.map(|it| ("resource", it.uri.clone())))
+        .chain(commits.map(|notice| ("commits", notice.to_owned())))
         .chain(answers);
     let text = facts(Vec::from_iter(fields)) + &details(&request);
     Ok(CommandOutput::new(text, request))

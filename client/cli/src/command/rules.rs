@@ -1,6 +1,7 @@
 //! `proofline rules`
 
 mod activate;
+mod addresses;
 mod bundle;
 mod dead_rules;
 mod exception;
@@ -20,8 +21,8 @@ use std::{
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use proofline_ledger::{ImpossibleLiteral, RuleSet};
-use proofline_proto::v1;
+use proofline_ledger::{ImpossibleLiteral, RuleSet, UnixNanos};
+use proofline_proto::{feature::Feature, v1};
 use proofline_tools::ToolMap;
 use proofline_verifier::escape;
 use proofline_views::describe;
@@ -171,8 +172,15 @@ pub(super) async fn run(
             denies_everything,
             maps,
         } => {
-            let maps = maps.load_if_connected(connect()).await?;
-            check(&file, denies_everything, &maps.selection.tools)
+            let connection = connect();
+            let known = connection.as_ref().ok().cloned();
+            let maps = maps.load_if_connected(connection).await?;
+            check(
+                &file,
+                denies_everything,
+                &maps.selection.tools,
+                known.as_ref(),
+            )
         }
         RulesCommand::Test { file, scenarios } => scenario::run(&pack::read(&file)?, &scenarios),
         RulesCommand::Explain(arguments) => explain::run(&arguments, connect).await,
@@ -196,7 +204,12 @@ pub(super) async fn run(
     }
 }
 
-fn check(file: &Path, denies_everything: bool, maps: &ToolMap) -> Result<CommandOutput> {
+fn check(
+    file: &Path,
+    denies_everything: bool,
+    maps: &ToolMap,
+    connection: Option<&Connection>,
+) -> Result<CommandOutput> {
     let set = match RuleSet::parse(&pack::read(file)?) {
         Ok(set) => set,
         Err(problems) => {
@@ -207,7 +220,7 @@ fn check(file: &Path, denies_everything: bool, maps: &ToolMap) -> Result<Command
     };
 
     let digest = hex::encode(set.digest().0);
-    let mut text = tables(&set);
+    let mut text = tables(&set, Feature::NEWEST_VERSION);
     let rules = describe::count(set.rules().count(), "rule");
     let _ = writeln!(text, "{rules}, digest {digest}");
     err!("{}", dead_rules::warnings(&set, maps));
@@ -218,19 +231,17 @@ fn check(file: &Path, denies_everything: bool, maps: &ToolMap) -> Result<Command
              --denies-everything"
         )));
     }
-    Ok(output)
+    Ok(match addresses::refuse(&set, None, connection) {
+        Ok(()) => output,
+        Err(error) => output.with_error(error),
+    })
 }
 
 fn warnings(set: &RuleSet) -> String {
-    let warning = |found: &views::report::rules::AddressInRules| {
-        format!(
-            "warning: line {} has the e-mail address {}. Events have a pseudonym in its place, so \
-             a comparison never matches, and activating the rules puts the address into the log. \
-             Use the result of `proofline access keys tenant --pseudonym-of ADDRESS`\n",
-            found.line,
-            escape(&found.address)
-        )
-    };
+    let exceptions = set.dead_exceptions(UnixNanos(views::clock::now_ns()));
+    let exceptions = exceptions
+        .iter()
+        .map(|it| format!("warning: {}\n", escape(it)));
     let literals = set.impossible_literals().into_iter().map(
         |ImpossibleLiteral {
              rule,
@@ -247,17 +258,15 @@ fn warnings(set: &RuleSet) -> String {
             )
         },
     );
-    views::report::rules::AddressInRules::find(set.text())
-        .iter()
-        .map(warning)
-        .chain(literals)
-        .collect()
+    exceptions.chain(literals).collect()
 }
 
 /// Lists the rules of a set, and then its exceptions.
-fn tables(set: &RuleSet) -> String {
+fn tables(set: &RuleSet, apply_version: u32) -> String {
     let (exceptions, rules): (Vec<_>, Vec<_>) = set.rules().partition(|it| it.is_exception());
-    let rules = rules.into_iter().map(|rule| row(&rule.into()));
+    let rules = rules
+        .into_iter()
+        .map(|rule| row(&RuleSummary::new(rule, apply_version)));
     let exceptions = exceptions
         .into_iter()
         .map(|it| [it.id.clone(), it.description.clone()]);
@@ -313,7 +322,7 @@ async fn show(
     }
 
     if let Some(id) = rule {
-        return show::show(id, set.as_ref());
+        return show::show(id, set.as_ref(), found.apply_version);
     }
     let Some((set, activation)) = set.zip(found.rule_set.as_ref()) else {
         return Ok(CommandOutput::new(
@@ -322,7 +331,7 @@ async fn show(
         ));
     };
 
-    let rules = tables(&set);
+    let rules = tables(&set, found.apply_version);
     let file = |file: &views::rules::ToolMapFile| {
         [
             file.name.clone(),

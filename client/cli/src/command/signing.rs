@@ -608,8 +608,8 @@ pub(crate) fn rule_changes_text(changes: &RuleChanges) -> String {
     }
     if changes.tool_maps != ChangedNames::default() {
         text.push_str(
-            "note: relays with `activated_tool_maps` apply changed maps a few seconds after the \
-             commit. Until then, a rule that needs the new maps may not match\n",
+            "note: changed maps apply to the next call. Below apply version 7 only relays with \
+             `activated_tool_maps` apply them, a few seconds later\n",
         );
     }
 

@@ -1,7 +1,4 @@
 //! Adds to an intent or an outcome what the tool maps read in its call.
-//!
-//! A collector may describe a call itself. Rules then see both descriptions, and the graver one
-//! where a field has room for only one.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +8,7 @@ use proofline_proto::{
     content::{ARGUMENTS, DropReason, DroppedPayload, OWNERS_MAX, RESULT},
     v1::{self, FilterItem, FilterStep, event::Body},
 };
-use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolResult, needs_refusal};
+use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolResult, UnreadCall};
 use prost::Message as _;
 use serde_json::Value;
 
@@ -20,11 +17,14 @@ use super::maps::Maps;
 /// A larger record is not remembered, which bounds the memory at 64 MiB of JSON.
 const RECORD_BYTES_MAX: usize = 4 << 10;
 
+/// A tenant, and the id of a session.
+type Session = (String, String);
+
 #[derive(Default)]
 pub(super) struct Classifier {
     /// The records that results have shown, by tenant, session and resource. Maps read them as
     /// `known`. `None` replaces one that has grown too large.
-    records: Recent<(String, String, String), Option<Value>>,
+    records: Recent<(Session, String), Option<Value>>,
 }
 
 impl Classifier {
@@ -58,50 +58,22 @@ impl Classifier {
         event: &mut v1::Event,
         item: &mut FilterItem,
     ) -> Result<()> {
-        let tool = called_tool(event);
-        let parsed = content(item, ARGUMENTS).map(json_or_text);
-        let arguments = parsed
-            .as_ref()
-            .map_or(&Value::Null, |(Ok(value) | Err(value))| value);
-        let call = Call {
-            server: &tool.server_id,
-            tool: &tool.name,
-            arguments,
-        };
-        let classifier = self.for_call(maps, event, &call);
+        let session = (event.tenant_id.clone(), event.session_id().to_owned());
+        let read = maps.selection().add_to_stated(
+            event,
+            content(item, ARGUMENTS),
+            maps.apply_version(),
+            |call| self.for_call(maps, &session, call),
+        );
 
-        // The tool's own parser may accept more than this one, such as a lone surrogate.
-        let looks_like_json = arguments
-            .as_str()
-            .is_some_and(|text| text.trim_start().starts_with("{\""));
-        if step == FilterStep::Propose
-            && matches!(parsed, Some(Err(_)))
-            && (looks_like_json || classifier.knows(&call))
-        {
-            bail!("the arguments are not valid JSON, so the tool maps cannot read them");
-        }
-
-        let reading = classifier.read(&call);
-        if needs_refusal(&reading.meaning.intent, &[]) {
-            let values: Vec<_> = reading
-                .unreadable
-                .iter()
-                .map(|value| format!("{value}. {}", value.remedy()))
-                .collect();
-            item.unreadable = format!("the rules cannot judge the call: {}", values.join(" "));
-        }
-
-        let mut mapped = v1::Event {
-            correlation: event.correlation.take(),
-            body: Some(Body::ActionIntent(reading.meaning.intent)),
-            ..Default::default()
-        };
-        maps.selection().name_in(&mut mapped, maps.apply_version());
-        event.correlation = mapped.correlation;
-        if let (Some(Body::ActionIntent(stated)), Some(Body::ActionIntent(mapped))) =
-            (&mut event.body, mapped.body)
-        {
-            merge_intent(stated, mapped);
+        // A report waits in the journal, and must not be rejected when the maps change meanwhile.
+        if step == FilterStep::Propose {
+            event.tool_maps_digest.clone_from(&maps.selection().digest);
+            match read {
+                Err(problem @ UnreadCall::NotJson) => bail!(problem),
+                Err(problem) => item.unreadable = problem.to_string(),
+                Ok(()) => (),
+            }
         }
         Ok(())
     }
@@ -117,29 +89,31 @@ impl Classifier {
             return Ok(());
         };
         let tool = called_tool(&intent);
-        let value_of = |bytes| json_or_text(bytes).unwrap_or_else(|text| text);
-        let arguments = item.arguments.as_deref().map_or(Value::Null, value_of);
-        let result = content(item, RESULT).map(|bytes| ToolResult::read(value_of(bytes)).value);
+        let arguments = item.arguments.as_deref().map_or(Value::Null, json_or_text);
+        let result = content(item, RESULT).map(|bytes| ToolResult::read(json_or_text(bytes)).value);
         let call = Call {
             server: &tool.server_id,
             tool: &tool.name,
             arguments: &arguments,
         };
 
-        let mut classifier = self.for_call(maps, event, &call);
+        let session = (event.tenant_id.clone(), event.session_id().to_owned());
+        let mut classifier = self.for_call(maps, &session, &call);
         let effects = classifier.happen(&call, result.as_ref());
         for (uri, record) in classifier.into_records() {
             let fits = record.to_string().len() <= RECORD_BYTES_MAX;
             self.records
-                .insert(record_key(event, uri), fits.then_some(record));
+                .insert((session.clone(), uri), fits.then_some(record));
         }
 
         let Some(Body::ActionOutcome(outcome)) = &mut event.body else {
             return Ok(());
         };
         let stated_owners = count_owners(action, outcome);
-        extend_with_new(&mut outcome.accesses, effects.accesses);
-        outcome.records = outcome.records.max(effects.records);
+        let mut effects = effects.with_stated_records(outcome.records);
+        effects.accesses.retain(|it| !outcome.accesses.contains(it));
+        outcome.accesses.extend(effects.accesses);
+        outcome.records = effects.records;
         if effects.amount_minor > outcome.amount_minor {
             outcome.amount_minor = effects.amount_minor;
             outcome.currency.clone_from(&action.currency);
@@ -160,13 +134,13 @@ impl Classifier {
     fn for_call<'a>(
         &mut self,
         maps: &'a Maps,
-        event: &v1::Event,
+        session: &Session,
         call: &Call<'_>,
     ) -> CallClassifier<'a> {
         // The privacy filter gives people their pseudonyms afterwards.
         let classifier = CallClassifier::new(&maps.selection().tools, "", &Pseudonyms::AsGiven);
         let records = classifier.record_uris(call).into_iter().filter_map(|uri| {
-            let record = self.records.get(&record_key(event, uri.clone()))?.clone()?;
+            let record = self.records.get(&(session.clone(), uri.clone()))?.clone()?;
             Some((uri, record))
         });
         let records = records.collect();
@@ -192,33 +166,6 @@ pub(super) fn keep_call_only(event: &mut v1::Event) {
     }
 }
 
-/// The tool keeps its name and server as stated, because rules and containments may name them.
-fn merge_intent(stated: &mut v1::ActionIntent, mapped: v1::ActionIntent) {
-    if mapped.verb() != v1::ActionVerb::ToolCall || stated.verb() == v1::ActionVerb::Unspecified {
-        stated.verb = mapped.verb;
-    }
-    if let (Some(stated), Some(mapped)) = (&mut stated.tool, mapped.tool) {
-        stated.tier = stated.tier.max(mapped.tier);
-        stated.declared_hints = stated.declared_hints.or(mapped.declared_hints);
-    }
-    if mapped.amount_minor > stated.amount_minor {
-        stated.amount_minor = mapped.amount_minor;
-    }
-    if stated.amount_minor == mapped.amount_minor && !mapped.currency.is_empty() {
-        stated.currency = mapped.currency;
-    }
-
-    extend_with_new(&mut stated.resources, mapped.resources);
-    stated.requested_records = stated.requested_records.max(mapped.requested_records);
-    stated.egress = stated.egress.max(mapped.egress);
-    stated.outline = stated.outline.take().or(mapped.outline);
-}
-
-fn extend_with_new<T: PartialEq>(stated: &mut Vec<T>, mut mapped: Vec<T>) {
-    mapped.retain(|it| !stated.contains(it));
-    stated.extend(mapped);
-}
-
 fn called_tool(event: &v1::Event) -> v1::Tool {
     match &event.body {
         Some(Body::ActionIntent(intent)) => intent.tool.clone().unwrap_or_default(),
@@ -231,12 +178,8 @@ fn content<'a>(item: &'a FilterItem, name: &str) -> Option<&'a [u8]> {
     Some(&content.data)
 }
 
-fn json_or_text(bytes: &[u8]) -> Result<Value, Value> {
-    serde_json::from_slice(bytes).map_err(|_| String::from_utf8_lossy(bytes).into())
-}
-
-fn record_key(event: &v1::Event, uri: String) -> (String, String, String) {
-    (event.tenant_id.clone(), event.session_id().to_owned(), uri)
+fn json_or_text(bytes: &[u8]) -> Value {
+    serde_json::from_slice(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into())
 }
 
 fn count_owners(intent: &v1::ActionIntent, outcome: &v1::ActionOutcome) -> usize {

@@ -78,6 +78,7 @@ impl Maps {
 
     pub(super) fn raise_apply_version(&mut self, version: u32) {
         self.apply_version = self.apply_version.max(version);
+        self.selection.raise_apply_version(self.apply_version);
     }
 
     pub(super) fn refresh(&mut self, freshness: Freshness, calls: &Calls) -> Result<(), Stop> {
@@ -171,7 +172,12 @@ fn select(rules: &v1::GetRulesResponse) -> Result<MapSelection> {
     let shipped = Vec::from_iter(MapChoice::named(SHIPPED_MAP));
     let bundle = rules.bundle.as_ref();
     let choices = MapChoice::with_activated(&shipped, bundle);
-    Ok(MapSelection::new(&choices, bundle, activated_index(rules))?)
+    Ok(MapSelection::in_force(
+        &choices,
+        bundle,
+        activated_index(rules),
+        rules.apply_version,
+    )?)
 }
 
 /// Returns the files that a proven entry lists. The stream is the node's, and is checked against

@@ -6,14 +6,16 @@ use std::{
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
-    process::Stdio,
     time::Duration,
 };
 
 use serde::Serialize;
-use tokio::{process::Command, time::Instant};
+use tokio::time::Instant;
 
-use super::worktrees::Worktree;
+use super::{
+    git::{git, output},
+    worktrees::Worktree,
+};
 
 /// For all repositories of a call together.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -118,20 +120,6 @@ async fn unsaved_folders(root: &Path) -> Option<BTreeSet<PathBuf>> {
         .chain(modules)
         .map(folder)
         .collect()
-}
-
-fn git(root: &Path) -> Command {
-    let mut git = Command::new("git");
-    git.arg("-C").arg(root);
-    git.args(["--no-optional-locks", "-c", "core.fsmonitor=false"]);
-    git.env("GIT_NO_LAZY_FETCH", "1");
-    git.stdin(Stdio::null()).kill_on_drop(true);
-    git
-}
-
-async fn output(git: &mut Command) -> Option<String> {
-    let ended = git.output().await.ok().filter(|it| it.status.success())?;
-    Some(String::from_utf8_lossy(&ended.stdout).into_owned())
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! more than the rest of the hook.
 
 use std::{
+    collections::BTreeMap,
     fs,
     path::{Component, Path, PathBuf},
 };
@@ -34,6 +35,8 @@ pub(super) struct Worktree {
     /// `None` for a detached head.
     pub(super) branch: Option<String>,
     in_conflict: bool,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) commits: BTreeMap<String, String>,
 }
 
 /// Returns the worktrees of the repository around `cwd`, and those in which a command of the call may run.
@@ -112,6 +115,7 @@ impl Worktree {
             repository,
             branch: branch.map(str::to_owned),
             in_conflict: CONFLICT_FILES.iter().any(|name| git.join(name).exists()),
+            commits: BTreeMap::new(),
         })
     }
 

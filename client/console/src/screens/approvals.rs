@@ -441,6 +441,10 @@ impl ApprovalsScreen {
                         }
                     }
                 }
+                @if let Some(notice) = intent.unknown_commits_notice() {
+                    dt { "Commits" }
+                    dd { (notice) }
+                }
                 @if intent.requested_records > 0 {
                     dt { "Records" }
                     dd { (html::number(intent.requested_records)) }

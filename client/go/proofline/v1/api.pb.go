@@ -4671,6 +4671,7 @@ type GetSessionBindingRequest struct {
 	SessionId     string                 `protobuf:"bytes,3,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Vantage       Vantage                `protobuf:"varint,4,opt,name=vantage,proto3,enum=proofline.v1.Vantage" json:"vantage,omitempty"` // whose `project` to return
 	AgentId       string                 `protobuf:"bytes,5,opt,name=agent_id,json=agentId,proto3" json:"agent_id,omitempty"`             // if set, the response has `agent_known`
+	Series        string                 `protobuf:"bytes,6,opt,name=series,proto3" json:"series,omitempty"`                              // if set, the response has the current session of this series: at most 64 bytes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4740,19 +4741,28 @@ func (x *GetSessionBindingRequest) GetAgentId() string {
 	return ""
 }
 
+func (x *GetSessionBindingRequest) GetSeries() string {
+	if x != nil {
+		return x.Series
+	}
+	return ""
+}
+
 type GetSessionBindingResponse struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Known           bool                   `protobuf:"varint,1,opt,name=known,proto3" json:"known,omitempty"` // the session has an entry, in this log or an earlier one
-	Initiator       *Principal             `protobuf:"bytes,2,opt,name=initiator,proto3" json:"initiator,omitempty"`
-	ParentSessionId string                 `protobuf:"bytes,3,opt,name=parent_session_id,json=parentSessionId,proto3" json:"parent_session_id,omitempty"`
-	AgentId         string                 `protobuf:"bytes,4,opt,name=agent_id,json=agentId,proto3" json:"agent_id,omitempty"`
-	HasCalls        *bool                  `protobuf:"varint,5,opt,name=has_calls,json=hasCalls,proto3,oneof" json:"has_calls,omitempty"`   // it has an intent. Nodes before release 0.4.0 do not say
-	Project         []byte                 `protobuf:"bytes,6,opt,name=project,proto3" json:"project,omitempty"`                            // the first `collector_memory.project` of the session or a descendant
-	PurposeId       string                 `protobuf:"bytes,7,opt,name=purpose_id,json=purposeId,proto3" json:"purpose_id,omitempty"`       // the purpose that the session itself is bound to
-	ProjectPath     []byte                 `protobuf:"bytes,8,opt,name=project_path,json=projectPath,proto3" json:"project_path,omitempty"` // that of the same event as `project`
-	AgentKnown      bool                   `protobuf:"varint,9,opt,name=agent_known,json=agentKnown,proto3" json:"agent_known,omitempty"`   // the request's `agent_id` has an entry, a registration or a containment, or the collector's registration names it
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Known              bool                   `protobuf:"varint,1,opt,name=known,proto3" json:"known,omitempty"` // the session has an entry, in this log or an earlier one
+	Initiator          *Principal             `protobuf:"bytes,2,opt,name=initiator,proto3" json:"initiator,omitempty"`
+	ParentSessionId    string                 `protobuf:"bytes,3,opt,name=parent_session_id,json=parentSessionId,proto3" json:"parent_session_id,omitempty"`
+	AgentId            string                 `protobuf:"bytes,4,opt,name=agent_id,json=agentId,proto3" json:"agent_id,omitempty"`
+	HasCalls           *bool                  `protobuf:"varint,5,opt,name=has_calls,json=hasCalls,proto3,oneof" json:"has_calls,omitempty"`                               // it has an intent. Nodes before release 0.4.0 do not say
+	Project            []byte                 `protobuf:"bytes,6,opt,name=project,proto3" json:"project,omitempty"`                                                        // the first `collector_memory.project` of the session or a descendant
+	PurposeId          string                 `protobuf:"bytes,7,opt,name=purpose_id,json=purposeId,proto3" json:"purpose_id,omitempty"`                                   // the purpose that the session itself is bound to
+	ProjectPath        []byte                 `protobuf:"bytes,8,opt,name=project_path,json=projectPath,proto3" json:"project_path,omitempty"`                             // that of the same event as `project`
+	AgentKnown         bool                   `protobuf:"varint,9,opt,name=agent_known,json=agentKnown,proto3" json:"agent_known,omitempty"`                               // the request's `agent_id` has an entry, a registration or a containment, or the collector's registration names it
+	CurrentSessionId   string                 `protobuf:"bytes,10,opt,name=current_session_id,json=currentSessionId,proto3" json:"current_session_id,omitempty"`           // of the request's `series`: its name, a hyphen and 8 hex digits. Nodes before release 0.7.0 do not say
+	CurrentUntilUnixNs uint64                 `protobuf:"fixed64,11,opt,name=current_until_unix_ns,json=currentUntilUnixNs,proto3" json:"current_until_unix_ns,omitempty"` // when that session's day ends
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *GetSessionBindingResponse) Reset() {
@@ -4846,6 +4856,20 @@ func (x *GetSessionBindingResponse) GetAgentKnown() bool {
 		return x.AgentKnown
 	}
 	return false
+}
+
+func (x *GetSessionBindingResponse) GetCurrentSessionId() string {
+	if x != nil {
+		return x.CurrentSessionId
+	}
+	return ""
+}
+
+func (x *GetSessionBindingResponse) GetCurrentUntilUnixNs() uint64 {
+	if x != nil {
+		return x.CurrentUntilUnixNs
+	}
+	return 0
 }
 
 type ListErasuresRequest struct {
@@ -6985,6 +7009,7 @@ type CollectorSummary struct {
 	ValidFromIndex uint64                 `protobuf:"varint,2,opt,name=valid_from_index,json=validFromIndex,proto3" json:"valid_from_index,omitempty"`
 	RevokedAtIndex uint64                 `protobuf:"varint,3,opt,name=revoked_at_index,json=revokedAtIndex,proto3" json:"revoked_at_index,omitempty"` // 0: not revoked
 	PrivacyCheck   bool                   `protobuf:"varint,4,opt,name=privacy_check,json=privacyCheck,proto3" json:"privacy_check,omitempty"`         // the leader checks its events for secrets and e-mail addresses
+	MapExempt      bool                   `protobuf:"varint,5,opt,name=map_exempt,json=mapExempt,proto3" json:"map_exempt,omitempty"`                  // its calls can be allowed although no tool map has read them
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -7043,6 +7068,13 @@ func (x *CollectorSummary) GetRevokedAtIndex() uint64 {
 func (x *CollectorSummary) GetPrivacyCheck() bool {
 	if x != nil {
 		return x.PrivacyCheck
+	}
+	return false
+}
+
+func (x *CollectorSummary) GetMapExempt() bool {
+	if x != nil {
+		return x.MapExempt
 	}
 	return false
 }
@@ -10967,14 +10999,15 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x12FindEventsResponse\x12\x18\n" +
 	"\aindexes\x18\x01 \x03(\x04R\aindexes\x12#\n" +
 	"\rapply_version\x18\x02 \x01(\rR\fapplyVersion\x12#\n" +
-	"\rwhole_history\x18\x03 \x01(\bR\fwholeHistory\"\xc5\x01\n" +
+	"\rwhole_history\x18\x03 \x01(\bR\fwholeHistory\"\xdd\x01\n" +
 	"\x18GetSessionBindingRequest\x12!\n" +
 	"\fcollector_id\x18\x01 \x01(\tR\vcollectorId\x12\x1b\n" +
 	"\ttenant_id\x18\x02 \x01(\tR\btenantId\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x03 \x01(\tR\tsessionId\x12/\n" +
 	"\avantage\x18\x04 \x01(\x0e2\x15.proofline.v1.VantageR\avantage\x12\x19\n" +
-	"\bagent_id\x18\x05 \x01(\tR\aagentId\"\xdc\x02\n" +
+	"\bagent_id\x18\x05 \x01(\tR\aagentId\x12\x16\n" +
+	"\x06series\x18\x06 \x01(\tR\x06series\"\xbd\x03\n" +
 	"\x19GetSessionBindingResponse\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\bR\x05known\x125\n" +
 	"\tinitiator\x18\x02 \x01(\v2\x17.proofline.v1.PrincipalR\tinitiator\x12*\n" +
@@ -10986,7 +11019,10 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"purpose_id\x18\a \x01(\tR\tpurposeId\x12!\n" +
 	"\fproject_path\x18\b \x01(\fR\vprojectPath\x12\x1f\n" +
 	"\vagent_known\x18\t \x01(\bR\n" +
-	"agentKnownB\f\n" +
+	"agentKnown\x12,\n" +
+	"\x12current_session_id\x18\n" +
+	" \x01(\tR\x10currentSessionId\x121\n" +
+	"\x15current_until_unix_ns\x18\v \x01(\x06R\x12currentUntilUnixNsB\f\n" +
 	"\n" +
 	"_has_calls\"N\n" +
 	"\x13ListErasuresRequest\x12!\n" +
@@ -11168,12 +11204,14 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"collectors\x18\x01 \x03(\v2\x1e.proofline.v1.CollectorSummaryR\n" +
 	"collectors\x12\x1d\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tR\tnextAfter\"\xd0\x01\n" +
+	"next_after\x18\x02 \x01(\tR\tnextAfter\"\xef\x01\n" +
 	"\x10CollectorSummary\x12C\n" +
 	"\fregistration\x18\x01 \x01(\v2\x1f.proofline.v1.RegisterCollectorR\fregistration\x12(\n" +
 	"\x10valid_from_index\x18\x02 \x01(\x04R\x0evalidFromIndex\x12(\n" +
 	"\x10revoked_at_index\x18\x03 \x01(\x04R\x0erevokedAtIndex\x12#\n" +
-	"\rprivacy_check\x18\x04 \x01(\bR\fprivacyCheck\"_\n" +
+	"\rprivacy_check\x18\x04 \x01(\bR\fprivacyCheck\x12\x1d\n" +
+	"\n" +
+	"map_exempt\x18\x05 \x01(\bR\tmapExempt\"_\n" +
 	"\x14ListOperatorsRequest\x12*\n" +
 	"\x11after_operator_id\x18\x01 \x01(\tR\x0fafterOperatorId\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\"s\n" +

@@ -455,6 +455,7 @@ const (
 	RejectionReason_REJECTION_REASON_STALE_MEMORY         RejectionReason = 14 // its collector claims a whole memory of the session, and another has served it. From apply version 4
 	RejectionReason_REJECTION_REASON_ID_REUSED            RejectionReason = 15 // its `request` has the key of a different one. From apply version 5
 	RejectionReason_REJECTION_REASON_PRIVATE_DATA         RejectionReason = 16 // the leader found a secret or an e-mail address in it. From apply version 7
+	RejectionReason_REJECTION_REASON_STALE_TOOL_MAPS      RejectionReason = 17 // the tool maps in force have not read the call: fetch them, and ask again. From apply version 7
 )
 
 // Enum value maps for RejectionReason.
@@ -477,6 +478,7 @@ var (
 		14: "REJECTION_REASON_STALE_MEMORY",
 		15: "REJECTION_REASON_ID_REUSED",
 		16: "REJECTION_REASON_PRIVATE_DATA",
+		17: "REJECTION_REASON_STALE_TOOL_MAPS",
 	}
 	RejectionReason_value = map[string]int32{
 		"REJECTION_REASON_UNSPECIFIED":          0,
@@ -496,6 +498,7 @@ var (
 		"REJECTION_REASON_STALE_MEMORY":         14,
 		"REJECTION_REASON_ID_REUSED":            15,
 		"REJECTION_REASON_PRIVATE_DATA":         16,
+		"REJECTION_REASON_STALE_TOOL_MAPS":      17,
 	}
 )
 
@@ -3938,6 +3941,7 @@ type Command struct {
 	//	*Command_RevokeTokenKey
 	//	*Command_ChangePseudonymKeys
 	//	*Command_SetPrivacyCheck
+	//	*Command_SetMapExemption
 	//	*Command_EraseSubject
 	//	*Command_SetRetention
 	//	*Command_ErasePayloads
@@ -4320,6 +4324,15 @@ func (x *Command) GetSetPrivacyCheck() *SetPrivacyCheck {
 	return nil
 }
 
+func (x *Command) GetSetMapExemption() *SetMapExemption {
+	if x != nil {
+		if x, ok := x.Action.(*Command_SetMapExemption); ok {
+			return x.SetMapExemption
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetEraseSubject() *EraseSubject {
 	if x != nil {
 		if x, ok := x.Action.(*Command_EraseSubject); ok {
@@ -4535,6 +4548,10 @@ type Command_SetPrivacyCheck struct {
 	SetPrivacyCheck *SetPrivacyCheck `protobuf:"bytes,40,opt,name=set_privacy_check,json=setPrivacyCheck,proto3,oneof"` // From apply version 7
 }
 
+type Command_SetMapExemption struct {
+	SetMapExemption *SetMapExemption `protobuf:"bytes,41,opt,name=set_map_exemption,json=setMapExemption,proto3,oneof"` // From apply version 7
+}
+
 type Command_EraseSubject struct {
 	EraseSubject *EraseSubject `protobuf:"bytes,50,opt,name=erase_subject,json=eraseSubject,proto3,oneof"` // two signers
 }
@@ -4636,6 +4653,8 @@ func (*Command_RevokeTokenKey) isCommand_Action() {}
 func (*Command_ChangePseudonymKeys) isCommand_Action() {}
 
 func (*Command_SetPrivacyCheck) isCommand_Action() {}
+
+func (*Command_SetMapExemption) isCommand_Action() {}
 
 func (*Command_EraseSubject) isCommand_Action() {}
 
@@ -4891,6 +4910,76 @@ func (x *SetPrivacyCheck) GetReason() string {
 	return ""
 }
 
+// Exempts a collector that states its intents itself from the tool maps, or ends that. The exemption stays when the collector is
+// registered again.
+type SetMapExemption struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
+	CollectorId   string                 `protobuf:"bytes,2,opt,name=collector_id,json=collectorId,proto3" json:"collector_id,omitempty"`
+	Exempt        bool                   `protobuf:"varint,3,opt,name=exempt,proto3" json:"exempt,omitempty"`
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetMapExemption) Reset() {
+	*x = SetMapExemption{}
+	mi := &file_proofline_v1_entry_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetMapExemption) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetMapExemption) ProtoMessage() {}
+
+func (x *SetMapExemption) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_entry_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetMapExemption.ProtoReflect.Descriptor instead.
+func (*SetMapExemption) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *SetMapExemption) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+func (x *SetMapExemption) GetCollectorId() string {
+	if x != nil {
+		return x.CollectorId
+	}
+	return ""
+}
+
+func (x *SetMapExemption) GetExempt() bool {
+	if x != nil {
+		return x.Exempt
+	}
+	return false
+}
+
+func (x *SetMapExemption) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // Changes the list of a tenant's pseudonym keys, which holds only their fingerprints of 4 bytes.
 type ChangePseudonymKeys struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4904,7 +4993,7 @@ type ChangePseudonymKeys struct {
 
 func (x *ChangePseudonymKeys) Reset() {
 	*x = ChangePseudonymKeys{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[42]
+	mi := &file_proofline_v1_entry_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4916,7 +5005,7 @@ func (x *ChangePseudonymKeys) String() string {
 func (*ChangePseudonymKeys) ProtoMessage() {}
 
 func (x *ChangePseudonymKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[42]
+	mi := &file_proofline_v1_entry_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4929,7 +5018,7 @@ func (x *ChangePseudonymKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePseudonymKeys.ProtoReflect.Descriptor instead.
 func (*ChangePseudonymKeys) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{42}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ChangePseudonymKeys) GetTenantId() string {
@@ -4970,7 +5059,7 @@ type RevokeCollector struct {
 
 func (x *RevokeCollector) Reset() {
 	*x = RevokeCollector{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[43]
+	mi := &file_proofline_v1_entry_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4982,7 +5071,7 @@ func (x *RevokeCollector) String() string {
 func (*RevokeCollector) ProtoMessage() {}
 
 func (x *RevokeCollector) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[43]
+	mi := &file_proofline_v1_entry_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4995,7 +5084,7 @@ func (x *RevokeCollector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCollector.ProtoReflect.Descriptor instead.
 func (*RevokeCollector) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{43}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RevokeCollector) GetCollectorId() string {
@@ -5026,7 +5115,7 @@ type RegisterTokenKey struct {
 
 func (x *RegisterTokenKey) Reset() {
 	*x = RegisterTokenKey{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[44]
+	mi := &file_proofline_v1_entry_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5038,7 +5127,7 @@ func (x *RegisterTokenKey) String() string {
 func (*RegisterTokenKey) ProtoMessage() {}
 
 func (x *RegisterTokenKey) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[44]
+	mi := &file_proofline_v1_entry_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5051,7 +5140,7 @@ func (x *RegisterTokenKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterTokenKey.ProtoReflect.Descriptor instead.
 func (*RegisterTokenKey) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{44}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RegisterTokenKey) GetTenantId() string {
@@ -5093,7 +5182,7 @@ type TokenKey struct {
 
 func (x *TokenKey) Reset() {
 	*x = TokenKey{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[45]
+	mi := &file_proofline_v1_entry_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5105,7 +5194,7 @@ func (x *TokenKey) String() string {
 func (*TokenKey) ProtoMessage() {}
 
 func (x *TokenKey) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[45]
+	mi := &file_proofline_v1_entry_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5118,7 +5207,7 @@ func (x *TokenKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenKey.ProtoReflect.Descriptor instead.
 func (*TokenKey) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{45}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TokenKey) GetKeyId() string {
@@ -5153,7 +5242,7 @@ type RevokeTokenKey struct {
 
 func (x *RevokeTokenKey) Reset() {
 	*x = RevokeTokenKey{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[46]
+	mi := &file_proofline_v1_entry_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5165,7 +5254,7 @@ func (x *RevokeTokenKey) String() string {
 func (*RevokeTokenKey) ProtoMessage() {}
 
 func (x *RevokeTokenKey) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[46]
+	mi := &file_proofline_v1_entry_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5178,7 +5267,7 @@ func (x *RevokeTokenKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenKey.ProtoReflect.Descriptor instead.
 func (*RevokeTokenKey) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{46}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RevokeTokenKey) GetTenantId() string {
@@ -5217,7 +5306,7 @@ type RegisterAgent struct {
 
 func (x *RegisterAgent) Reset() {
 	*x = RegisterAgent{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[47]
+	mi := &file_proofline_v1_entry_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5229,7 +5318,7 @@ func (x *RegisterAgent) String() string {
 func (*RegisterAgent) ProtoMessage() {}
 
 func (x *RegisterAgent) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[47]
+	mi := &file_proofline_v1_entry_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5242,7 +5331,7 @@ func (x *RegisterAgent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterAgent.ProtoReflect.Descriptor instead.
 func (*RegisterAgent) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{47}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RegisterAgent) GetTenantId() string {
@@ -5305,7 +5394,7 @@ type RevokeAgent struct {
 
 func (x *RevokeAgent) Reset() {
 	*x = RevokeAgent{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[48]
+	mi := &file_proofline_v1_entry_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5317,7 +5406,7 @@ func (x *RevokeAgent) String() string {
 func (*RevokeAgent) ProtoMessage() {}
 
 func (x *RevokeAgent) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[48]
+	mi := &file_proofline_v1_entry_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5330,7 +5419,7 @@ func (x *RevokeAgent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeAgent.ProtoReflect.Descriptor instead.
 func (*RevokeAgent) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{48}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RevokeAgent) GetTenantId() string {
@@ -5363,7 +5452,7 @@ type RegisterOperator struct {
 
 func (x *RegisterOperator) Reset() {
 	*x = RegisterOperator{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[49]
+	mi := &file_proofline_v1_entry_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5375,7 +5464,7 @@ func (x *RegisterOperator) String() string {
 func (*RegisterOperator) ProtoMessage() {}
 
 func (x *RegisterOperator) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[49]
+	mi := &file_proofline_v1_entry_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5388,7 +5477,7 @@ func (x *RegisterOperator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterOperator.ProtoReflect.Descriptor instead.
 func (*RegisterOperator) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{49}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RegisterOperator) GetOperator() *OperatorKey {
@@ -5409,7 +5498,7 @@ type RevokeOperator struct {
 
 func (x *RevokeOperator) Reset() {
 	*x = RevokeOperator{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[50]
+	mi := &file_proofline_v1_entry_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5421,7 +5510,7 @@ func (x *RevokeOperator) String() string {
 func (*RevokeOperator) ProtoMessage() {}
 
 func (x *RevokeOperator) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[50]
+	mi := &file_proofline_v1_entry_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5434,7 +5523,7 @@ func (x *RevokeOperator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeOperator.ProtoReflect.Descriptor instead.
 func (*RevokeOperator) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{50}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RevokeOperator) GetOperatorId() string {
@@ -5460,7 +5549,7 @@ type GrantRole struct {
 
 func (x *GrantRole) Reset() {
 	*x = GrantRole{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[51]
+	mi := &file_proofline_v1_entry_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5472,7 +5561,7 @@ func (x *GrantRole) String() string {
 func (*GrantRole) ProtoMessage() {}
 
 func (x *GrantRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[51]
+	mi := &file_proofline_v1_entry_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5485,7 +5574,7 @@ func (x *GrantRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRole.ProtoReflect.Descriptor instead.
 func (*GrantRole) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{51}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GrantRole) GetGrant() *RoleGrant {
@@ -5504,7 +5593,7 @@ type RevokeRole struct {
 
 func (x *RevokeRole) Reset() {
 	*x = RevokeRole{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[52]
+	mi := &file_proofline_v1_entry_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5516,7 +5605,7 @@ func (x *RevokeRole) String() string {
 func (*RevokeRole) ProtoMessage() {}
 
 func (x *RevokeRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[52]
+	mi := &file_proofline_v1_entry_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5529,7 +5618,7 @@ func (x *RevokeRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRole.ProtoReflect.Descriptor instead.
 func (*RevokeRole) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{52}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RevokeRole) GetGrant() *RoleGrant {
@@ -5548,7 +5637,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[53]
+	mi := &file_proofline_v1_entry_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5560,7 +5649,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[53]
+	mi := &file_proofline_v1_entry_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5573,7 +5662,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{53}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RegisterNode) GetNode() *NodeKey {
@@ -5593,7 +5682,7 @@ type RetireNode struct {
 
 func (x *RetireNode) Reset() {
 	*x = RetireNode{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[54]
+	mi := &file_proofline_v1_entry_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5605,7 +5694,7 @@ func (x *RetireNode) String() string {
 func (*RetireNode) ProtoMessage() {}
 
 func (x *RetireNode) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[54]
+	mi := &file_proofline_v1_entry_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5618,7 +5707,7 @@ func (x *RetireNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireNode.ProtoReflect.Descriptor instead.
 func (*RetireNode) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{54}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RetireNode) GetNodeId() uint64 {
@@ -5646,7 +5735,7 @@ type SealSession struct {
 
 func (x *SealSession) Reset() {
 	*x = SealSession{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[55]
+	mi := &file_proofline_v1_entry_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5658,7 +5747,7 @@ func (x *SealSession) String() string {
 func (*SealSession) ProtoMessage() {}
 
 func (x *SealSession) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[55]
+	mi := &file_proofline_v1_entry_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5671,7 +5760,7 @@ func (x *SealSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealSession.ProtoReflect.Descriptor instead.
 func (*SealSession) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{55}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SealSession) GetTenantId() string {
@@ -5710,7 +5799,7 @@ type ActivateRules struct {
 
 func (x *ActivateRules) Reset() {
 	*x = ActivateRules{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[56]
+	mi := &file_proofline_v1_entry_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5722,7 +5811,7 @@ func (x *ActivateRules) String() string {
 func (*ActivateRules) ProtoMessage() {}
 
 func (x *ActivateRules) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[56]
+	mi := &file_proofline_v1_entry_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5735,7 +5824,7 @@ func (x *ActivateRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateRules.ProtoReflect.Descriptor instead.
 func (*ActivateRules) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{56}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ActivateRules) GetRules() string {
@@ -5794,7 +5883,7 @@ type ActivateExceptions struct {
 
 func (x *ActivateExceptions) Reset() {
 	*x = ActivateExceptions{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[57]
+	mi := &file_proofline_v1_entry_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5806,7 +5895,7 @@ func (x *ActivateExceptions) String() string {
 func (*ActivateExceptions) ProtoMessage() {}
 
 func (x *ActivateExceptions) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[57]
+	mi := &file_proofline_v1_entry_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5819,7 +5908,7 @@ func (x *ActivateExceptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateExceptions.ProtoReflect.Descriptor instead.
 func (*ActivateExceptions) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{57}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ActivateExceptions) GetTenantId() string {
@@ -5869,7 +5958,7 @@ type RuleBundle struct {
 
 func (x *RuleBundle) Reset() {
 	*x = RuleBundle{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[58]
+	mi := &file_proofline_v1_entry_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5881,7 +5970,7 @@ func (x *RuleBundle) String() string {
 func (*RuleBundle) ProtoMessage() {}
 
 func (x *RuleBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[58]
+	mi := &file_proofline_v1_entry_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5894,7 +5983,7 @@ func (x *RuleBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RuleBundle.ProtoReflect.Descriptor instead.
 func (*RuleBundle) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{58}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RuleBundle) GetFiles() []*BundledFile {
@@ -5930,7 +6019,7 @@ type BundledFile struct {
 
 func (x *BundledFile) Reset() {
 	*x = BundledFile{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[59]
+	mi := &file_proofline_v1_entry_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5942,7 +6031,7 @@ func (x *BundledFile) String() string {
 func (*BundledFile) ProtoMessage() {}
 
 func (x *BundledFile) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[59]
+	mi := &file_proofline_v1_entry_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5955,7 +6044,7 @@ func (x *BundledFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BundledFile.ProtoReflect.Descriptor instead.
 func (*BundledFile) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{59}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *BundledFile) GetName() string {
@@ -5996,7 +6085,7 @@ type StageRules struct {
 
 func (x *StageRules) Reset() {
 	*x = StageRules{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[60]
+	mi := &file_proofline_v1_entry_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6008,7 +6097,7 @@ func (x *StageRules) String() string {
 func (*StageRules) ProtoMessage() {}
 
 func (x *StageRules) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[60]
+	mi := &file_proofline_v1_entry_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6021,7 +6110,7 @@ func (x *StageRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageRules.ProtoReflect.Descriptor instead.
 func (*StageRules) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{60}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *StageRules) GetDeflated() []byte {
@@ -6049,7 +6138,7 @@ type DeclarePurpose struct {
 
 func (x *DeclarePurpose) Reset() {
 	*x = DeclarePurpose{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[61]
+	mi := &file_proofline_v1_entry_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6061,7 +6150,7 @@ func (x *DeclarePurpose) String() string {
 func (*DeclarePurpose) ProtoMessage() {}
 
 func (x *DeclarePurpose) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[61]
+	mi := &file_proofline_v1_entry_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6074,7 +6163,7 @@ func (x *DeclarePurpose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclarePurpose.ProtoReflect.Descriptor instead.
 func (*DeclarePurpose) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{61}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DeclarePurpose) GetTenantId() string {
@@ -6158,7 +6247,7 @@ type ResolveApproval struct {
 
 func (x *ResolveApproval) Reset() {
 	*x = ResolveApproval{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[62]
+	mi := &file_proofline_v1_entry_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6170,7 +6259,7 @@ func (x *ResolveApproval) String() string {
 func (*ResolveApproval) ProtoMessage() {}
 
 func (x *ResolveApproval) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[62]
+	mi := &file_proofline_v1_entry_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6183,7 +6272,7 @@ func (x *ResolveApproval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveApproval.ProtoReflect.Descriptor instead.
 func (*ResolveApproval) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{62}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ResolveApproval) GetTenantId() string {
@@ -6263,7 +6352,7 @@ type WithdrawApproval struct {
 
 func (x *WithdrawApproval) Reset() {
 	*x = WithdrawApproval{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[63]
+	mi := &file_proofline_v1_entry_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6275,7 +6364,7 @@ func (x *WithdrawApproval) String() string {
 func (*WithdrawApproval) ProtoMessage() {}
 
 func (x *WithdrawApproval) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[63]
+	mi := &file_proofline_v1_entry_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6288,7 +6377,7 @@ func (x *WithdrawApproval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawApproval.ProtoReflect.Descriptor instead.
 func (*WithdrawApproval) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{63}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *WithdrawApproval) GetTenantId() string {
@@ -6341,7 +6430,7 @@ type PinTool struct {
 
 func (x *PinTool) Reset() {
 	*x = PinTool{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[64]
+	mi := &file_proofline_v1_entry_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6353,7 +6442,7 @@ func (x *PinTool) String() string {
 func (*PinTool) ProtoMessage() {}
 
 func (x *PinTool) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[64]
+	mi := &file_proofline_v1_entry_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6366,7 +6455,7 @@ func (x *PinTool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinTool.ProtoReflect.Descriptor instead.
 func (*PinTool) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{64}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PinTool) GetTenantId() string {
@@ -6426,7 +6515,7 @@ type RegisterServer struct {
 
 func (x *RegisterServer) Reset() {
 	*x = RegisterServer{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[65]
+	mi := &file_proofline_v1_entry_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6438,7 +6527,7 @@ func (x *RegisterServer) String() string {
 func (*RegisterServer) ProtoMessage() {}
 
 func (x *RegisterServer) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[65]
+	mi := &file_proofline_v1_entry_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6451,7 +6540,7 @@ func (x *RegisterServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterServer.ProtoReflect.Descriptor instead.
 func (*RegisterServer) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{65}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RegisterServer) GetTenantId() string {
@@ -6510,7 +6599,7 @@ type ChangeAgentState struct {
 
 func (x *ChangeAgentState) Reset() {
 	*x = ChangeAgentState{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[66]
+	mi := &file_proofline_v1_entry_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6522,7 +6611,7 @@ func (x *ChangeAgentState) String() string {
 func (*ChangeAgentState) ProtoMessage() {}
 
 func (x *ChangeAgentState) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[66]
+	mi := &file_proofline_v1_entry_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6535,7 +6624,7 @@ func (x *ChangeAgentState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAgentState.ProtoReflect.Descriptor instead.
 func (*ChangeAgentState) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{66}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ChangeAgentState) GetTenantId() string {
@@ -6581,7 +6670,7 @@ type SignOffReview struct {
 
 func (x *SignOffReview) Reset() {
 	*x = SignOffReview{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[67]
+	mi := &file_proofline_v1_entry_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6593,7 +6682,7 @@ func (x *SignOffReview) String() string {
 func (*SignOffReview) ProtoMessage() {}
 
 func (x *SignOffReview) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[67]
+	mi := &file_proofline_v1_entry_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6606,7 +6695,7 @@ func (x *SignOffReview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignOffReview.ProtoReflect.Descriptor instead.
 func (*SignOffReview) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{67}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SignOffReview) GetTenantId() string {
@@ -6665,7 +6754,7 @@ type OpenIncident struct {
 
 func (x *OpenIncident) Reset() {
 	*x = OpenIncident{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[68]
+	mi := &file_proofline_v1_entry_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6677,7 +6766,7 @@ func (x *OpenIncident) String() string {
 func (*OpenIncident) ProtoMessage() {}
 
 func (x *OpenIncident) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[68]
+	mi := &file_proofline_v1_entry_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6690,7 +6779,7 @@ func (x *OpenIncident) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenIncident.ProtoReflect.Descriptor instead.
 func (*OpenIncident) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{68}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *OpenIncident) GetTenantId() string {
@@ -6743,7 +6832,7 @@ type AdvanceIncident struct {
 
 func (x *AdvanceIncident) Reset() {
 	*x = AdvanceIncident{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[69]
+	mi := &file_proofline_v1_entry_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6755,7 +6844,7 @@ func (x *AdvanceIncident) String() string {
 func (*AdvanceIncident) ProtoMessage() {}
 
 func (x *AdvanceIncident) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[69]
+	mi := &file_proofline_v1_entry_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6768,7 +6857,7 @@ func (x *AdvanceIncident) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceIncident.ProtoReflect.Descriptor instead.
 func (*AdvanceIncident) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{69}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *AdvanceIncident) GetTenantId() string {
@@ -6825,7 +6914,7 @@ type PlaceHold struct {
 
 func (x *PlaceHold) Reset() {
 	*x = PlaceHold{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[70]
+	mi := &file_proofline_v1_entry_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6837,7 +6926,7 @@ func (x *PlaceHold) String() string {
 func (*PlaceHold) ProtoMessage() {}
 
 func (x *PlaceHold) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[70]
+	mi := &file_proofline_v1_entry_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6850,7 +6939,7 @@ func (x *PlaceHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceHold.ProtoReflect.Descriptor instead.
 func (*PlaceHold) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{70}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PlaceHold) GetTarget() *Target {
@@ -6884,7 +6973,7 @@ type ReleaseHold struct {
 
 func (x *ReleaseHold) Reset() {
 	*x = ReleaseHold{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[71]
+	mi := &file_proofline_v1_entry_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6896,7 +6985,7 @@ func (x *ReleaseHold) String() string {
 func (*ReleaseHold) ProtoMessage() {}
 
 func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[71]
+	mi := &file_proofline_v1_entry_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6909,7 +6998,7 @@ func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHold.ProtoReflect.Descriptor instead.
 func (*ReleaseHold) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{71}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReleaseHold) GetHoldId() uint64 {
@@ -6938,7 +7027,7 @@ type ProvenEntry struct {
 
 func (x *ProvenEntry) Reset() {
 	*x = ProvenEntry{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[72]
+	mi := &file_proofline_v1_entry_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6950,7 +7039,7 @@ func (x *ProvenEntry) String() string {
 func (*ProvenEntry) ProtoMessage() {}
 
 func (x *ProvenEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[72]
+	mi := &file_proofline_v1_entry_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6963,7 +7052,7 @@ func (x *ProvenEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProvenEntry.ProtoReflect.Descriptor instead.
 func (*ProvenEntry) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{72}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ProvenEntry) GetIndex() uint64 {
@@ -7002,7 +7091,7 @@ type SessionProof struct {
 
 func (x *SessionProof) Reset() {
 	*x = SessionProof{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[73]
+	mi := &file_proofline_v1_entry_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7014,7 +7103,7 @@ func (x *SessionProof) String() string {
 func (*SessionProof) ProtoMessage() {}
 
 func (x *SessionProof) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[73]
+	mi := &file_proofline_v1_entry_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7027,7 +7116,7 @@ func (x *SessionProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionProof.ProtoReflect.Descriptor instead.
 func (*SessionProof) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{73}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SessionProof) GetCheckpoint() []byte {
@@ -7093,7 +7182,7 @@ type SessionEvidence struct {
 
 func (x *SessionEvidence) Reset() {
 	*x = SessionEvidence{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[74]
+	mi := &file_proofline_v1_entry_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7105,7 +7194,7 @@ func (x *SessionEvidence) String() string {
 func (*SessionEvidence) ProtoMessage() {}
 
 func (x *SessionEvidence) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[74]
+	mi := &file_proofline_v1_entry_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7118,7 +7207,7 @@ func (x *SessionEvidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionEvidence.ProtoReflect.Descriptor instead.
 func (*SessionEvidence) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{74}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SessionEvidence) GetFormat() string {
@@ -7216,7 +7305,7 @@ type SessionMember struct {
 
 func (x *SessionMember) Reset() {
 	*x = SessionMember{}
-	mi := &file_proofline_v1_entry_proto_msgTypes[75]
+	mi := &file_proofline_v1_entry_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7228,7 +7317,7 @@ func (x *SessionMember) String() string {
 func (*SessionMember) ProtoMessage() {}
 
 func (x *SessionMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_entry_proto_msgTypes[75]
+	mi := &file_proofline_v1_entry_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7241,7 +7330,7 @@ func (x *SessionMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionMember.ProtoReflect.Descriptor instead.
 func (*SessionMember) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{75}
+	return file_proofline_v1_entry_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *SessionMember) GetEntry() []byte {
@@ -7550,7 +7639,7 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\n" +
 	"public_key\x18\x02 \x01(\fR\tpublicKey\x12\x1c\n" +
 	"\tsignature\x18\x03 \x01(\fR\tsignature\x128\n" +
-	"\apasskey\x18\x04 \x01(\v2\x1e.proofline.v1.PasskeyAssertionR\apasskey\"\x91\x18\n" +
+	"\apasskey\x18\x04 \x01(\v2\x1e.proofline.v1.PasskeyAssertionR\apasskey\"\xde\x18\n" +
 	"\aCommand\x12P\n" +
 	"\x12register_collector\x18\x01 \x01(\v2\x1f.proofline.v1.RegisterCollectorH\x00R\x11registerCollector\x12J\n" +
 	"\x10revoke_collector\x18\x02 \x01(\v2\x1d.proofline.v1.RevokeCollectorH\x00R\x0frevokeCollector\x12D\n" +
@@ -7594,7 +7683,8 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\x12register_token_key\x18% \x01(\v2\x1e.proofline.v1.RegisterTokenKeyH\x00R\x10registerTokenKey\x12H\n" +
 	"\x10revoke_token_key\x18& \x01(\v2\x1c.proofline.v1.RevokeTokenKeyH\x00R\x0erevokeTokenKey\x12W\n" +
 	"\x15change_pseudonym_keys\x18' \x01(\v2!.proofline.v1.ChangePseudonymKeysH\x00R\x13changePseudonymKeys\x12K\n" +
-	"\x11set_privacy_check\x18( \x01(\v2\x1d.proofline.v1.SetPrivacyCheckH\x00R\x0fsetPrivacyCheck\x12A\n" +
+	"\x11set_privacy_check\x18( \x01(\v2\x1d.proofline.v1.SetPrivacyCheckH\x00R\x0fsetPrivacyCheck\x12K\n" +
+	"\x11set_map_exemption\x18) \x01(\v2\x1d.proofline.v1.SetMapExemptionH\x00R\x0fsetMapExemption\x12A\n" +
 	"\rerase_subject\x182 \x01(\v2\x1a.proofline.v1.EraseSubjectH\x00R\feraseSubject\x12A\n" +
 	"\rset_retention\x183 \x01(\v2\x1a.proofline.v1.SetRetentionH\x00R\fsetRetention\x12D\n" +
 	"\x0eerase_payloads\x184 \x01(\v2\x1b.proofline.v1.ErasePayloadsH\x00R\rerasePayloads\x12J\n" +
@@ -7624,6 +7714,11 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12!\n" +
 	"\fcollector_id\x18\x02 \x01(\tR\vcollectorId\x12\x18\n" +
 	"\aenabled\x18\x03 \x01(\bR\aenabled\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x81\x01\n" +
+	"\x0fSetMapExemption\x12\x1b\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12!\n" +
+	"\fcollector_id\x18\x02 \x01(\tR\vcollectorId\x12\x16\n" +
+	"\x06exempt\x18\x03 \x01(\bR\x06exempt\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\"t\n" +
 	"\x13ChangePseudonymKeys\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x10\n" +
@@ -7879,7 +7974,7 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\fROLE_AUDITOR\x10\x02\x12\x12\n" +
 	"\x0eROLE_RESPONDER\x10\x03\x12\x11\n" +
 	"\rROLE_OPERATOR\x10\x04\x12\x10\n" +
-	"\fROLE_CONSOLE\x10\x05*\x81\x05\n" +
+	"\fROLE_CONSOLE\x10\x05*\xa7\x05\n" +
 	"\x0fRejectionReason\x12 \n" +
 	"\x1cREJECTION_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aREJECTION_REASON_MALFORMED\x10\x01\x12\x1d\n" +
@@ -7898,7 +7993,8 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\x1aREJECTION_REASON_DUPLICATE\x10\r\x12!\n" +
 	"\x1dREJECTION_REASON_STALE_MEMORY\x10\x0e\x12\x1e\n" +
 	"\x1aREJECTION_REASON_ID_REUSED\x10\x0f\x12!\n" +
-	"\x1dREJECTION_REASON_PRIVATE_DATA\x10\x10*g\n" +
+	"\x1dREJECTION_REASON_PRIVATE_DATA\x10\x10\x12$\n" +
+	" REJECTION_REASON_STALE_TOOL_MAPS\x10\x11*g\n" +
 	"\x0eTokenAlgorithm\x12\x1f\n" +
 	"\x1bTOKEN_ALGORITHM_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15TOKEN_ALGORITHM_ES256\x10\x01\x12\x19\n" +
@@ -7949,7 +8045,7 @@ func file_proofline_v1_entry_proto_rawDescGZIP() []byte {
 }
 
 var file_proofline_v1_entry_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_proofline_v1_entry_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_proofline_v1_entry_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_proofline_v1_entry_proto_goTypes = []any{
 	(AccessKind)(0),             // 0: proofline.v1.AccessKind
 	(CallResult)(0),             // 1: proofline.v1.CallResult
@@ -8006,61 +8102,62 @@ var file_proofline_v1_entry_proto_goTypes = []any{
 	(*RaiseApplyVersion)(nil),   // 52: proofline.v1.RaiseApplyVersion
 	(*RegisterCollector)(nil),   // 53: proofline.v1.RegisterCollector
 	(*SetPrivacyCheck)(nil),     // 54: proofline.v1.SetPrivacyCheck
-	(*ChangePseudonymKeys)(nil), // 55: proofline.v1.ChangePseudonymKeys
-	(*RevokeCollector)(nil),     // 56: proofline.v1.RevokeCollector
-	(*RegisterTokenKey)(nil),    // 57: proofline.v1.RegisterTokenKey
-	(*TokenKey)(nil),            // 58: proofline.v1.TokenKey
-	(*RevokeTokenKey)(nil),      // 59: proofline.v1.RevokeTokenKey
-	(*RegisterAgent)(nil),       // 60: proofline.v1.RegisterAgent
-	(*RevokeAgent)(nil),         // 61: proofline.v1.RevokeAgent
-	(*RegisterOperator)(nil),    // 62: proofline.v1.RegisterOperator
-	(*RevokeOperator)(nil),      // 63: proofline.v1.RevokeOperator
-	(*GrantRole)(nil),           // 64: proofline.v1.GrantRole
-	(*RevokeRole)(nil),          // 65: proofline.v1.RevokeRole
-	(*RegisterNode)(nil),        // 66: proofline.v1.RegisterNode
-	(*RetireNode)(nil),          // 67: proofline.v1.RetireNode
-	(*SealSession)(nil),         // 68: proofline.v1.SealSession
-	(*ActivateRules)(nil),       // 69: proofline.v1.ActivateRules
-	(*ActivateExceptions)(nil),  // 70: proofline.v1.ActivateExceptions
-	(*RuleBundle)(nil),          // 71: proofline.v1.RuleBundle
-	(*BundledFile)(nil),         // 72: proofline.v1.BundledFile
-	(*StageRules)(nil),          // 73: proofline.v1.StageRules
-	(*DeclarePurpose)(nil),      // 74: proofline.v1.DeclarePurpose
-	(*ResolveApproval)(nil),     // 75: proofline.v1.ResolveApproval
-	(*WithdrawApproval)(nil),    // 76: proofline.v1.WithdrawApproval
-	(*PinTool)(nil),             // 77: proofline.v1.PinTool
-	(*RegisterServer)(nil),      // 78: proofline.v1.RegisterServer
-	(*ChangeAgentState)(nil),    // 79: proofline.v1.ChangeAgentState
-	(*SignOffReview)(nil),       // 80: proofline.v1.SignOffReview
-	(*OpenIncident)(nil),        // 81: proofline.v1.OpenIncident
-	(*AdvanceIncident)(nil),     // 82: proofline.v1.AdvanceIncident
-	(*PlaceHold)(nil),           // 83: proofline.v1.PlaceHold
-	(*ReleaseHold)(nil),         // 84: proofline.v1.ReleaseHold
-	(*ProvenEntry)(nil),         // 85: proofline.v1.ProvenEntry
-	(*SessionProof)(nil),        // 86: proofline.v1.SessionProof
-	(*SessionEvidence)(nil),     // 87: proofline.v1.SessionEvidence
-	(*SessionMember)(nil),       // 88: proofline.v1.SessionMember
-	(*Containment)(nil),         // 89: proofline.v1.Containment
-	(*OutletDelivery)(nil),      // 90: proofline.v1.OutletDelivery
-	(*RegisterPasskey)(nil),     // 91: proofline.v1.RegisterPasskey
-	(Verdict)(0),                // 92: proofline.v1.Verdict
-	(Severity)(0),               // 93: proofline.v1.Severity
-	(*PasskeyAssertion)(nil),    // 94: proofline.v1.PasskeyAssertion
-	(*Contain)(nil),             // 95: proofline.v1.Contain
-	(*Release)(nil),             // 96: proofline.v1.Release
-	(*RegisterOutlet)(nil),      // 97: proofline.v1.RegisterOutlet
-	(*RemoveOutlet)(nil),        // 98: proofline.v1.RemoveOutlet
-	(*ResumeOutlet)(nil),        // 99: proofline.v1.ResumeOutlet
-	(*VerifyOutlet)(nil),        // 100: proofline.v1.VerifyOutlet
-	(*RevokePasskey)(nil),       // 101: proofline.v1.RevokePasskey
-	(*EraseSubject)(nil),        // 102: proofline.v1.EraseSubject
-	(*SetRetention)(nil),        // 103: proofline.v1.SetRetention
-	(*ErasePayloads)(nil),       // 104: proofline.v1.ErasePayloads
-	(*WithdrawErasure)(nil),     // 105: proofline.v1.WithdrawErasure
-	(Vantage)(0),                // 106: proofline.v1.Vantage
-	(*Deployment)(nil),          // 107: proofline.v1.Deployment
-	(Classification)(0),         // 108: proofline.v1.Classification
-	(*Target)(nil),              // 109: proofline.v1.Target
+	(*SetMapExemption)(nil),     // 55: proofline.v1.SetMapExemption
+	(*ChangePseudonymKeys)(nil), // 56: proofline.v1.ChangePseudonymKeys
+	(*RevokeCollector)(nil),     // 57: proofline.v1.RevokeCollector
+	(*RegisterTokenKey)(nil),    // 58: proofline.v1.RegisterTokenKey
+	(*TokenKey)(nil),            // 59: proofline.v1.TokenKey
+	(*RevokeTokenKey)(nil),      // 60: proofline.v1.RevokeTokenKey
+	(*RegisterAgent)(nil),       // 61: proofline.v1.RegisterAgent
+	(*RevokeAgent)(nil),         // 62: proofline.v1.RevokeAgent
+	(*RegisterOperator)(nil),    // 63: proofline.v1.RegisterOperator
+	(*RevokeOperator)(nil),      // 64: proofline.v1.RevokeOperator
+	(*GrantRole)(nil),           // 65: proofline.v1.GrantRole
+	(*RevokeRole)(nil),          // 66: proofline.v1.RevokeRole
+	(*RegisterNode)(nil),        // 67: proofline.v1.RegisterNode
+	(*RetireNode)(nil),          // 68: proofline.v1.RetireNode
+	(*SealSession)(nil),         // 69: proofline.v1.SealSession
+	(*ActivateRules)(nil),       // 70: proofline.v1.ActivateRules
+	(*ActivateExceptions)(nil),  // 71: proofline.v1.ActivateExceptions
+	(*RuleBundle)(nil),          // 72: proofline.v1.RuleBundle
+	(*BundledFile)(nil),         // 73: proofline.v1.BundledFile
+	(*StageRules)(nil),          // 74: proofline.v1.StageRules
+	(*DeclarePurpose)(nil),      // 75: proofline.v1.DeclarePurpose
+	(*ResolveApproval)(nil),     // 76: proofline.v1.ResolveApproval
+	(*WithdrawApproval)(nil),    // 77: proofline.v1.WithdrawApproval
+	(*PinTool)(nil),             // 78: proofline.v1.PinTool
+	(*RegisterServer)(nil),      // 79: proofline.v1.RegisterServer
+	(*ChangeAgentState)(nil),    // 80: proofline.v1.ChangeAgentState
+	(*SignOffReview)(nil),       // 81: proofline.v1.SignOffReview
+	(*OpenIncident)(nil),        // 82: proofline.v1.OpenIncident
+	(*AdvanceIncident)(nil),     // 83: proofline.v1.AdvanceIncident
+	(*PlaceHold)(nil),           // 84: proofline.v1.PlaceHold
+	(*ReleaseHold)(nil),         // 85: proofline.v1.ReleaseHold
+	(*ProvenEntry)(nil),         // 86: proofline.v1.ProvenEntry
+	(*SessionProof)(nil),        // 87: proofline.v1.SessionProof
+	(*SessionEvidence)(nil),     // 88: proofline.v1.SessionEvidence
+	(*SessionMember)(nil),       // 89: proofline.v1.SessionMember
+	(*Containment)(nil),         // 90: proofline.v1.Containment
+	(*OutletDelivery)(nil),      // 91: proofline.v1.OutletDelivery
+	(*RegisterPasskey)(nil),     // 92: proofline.v1.RegisterPasskey
+	(Verdict)(0),                // 93: proofline.v1.Verdict
+	(Severity)(0),               // 94: proofline.v1.Severity
+	(*PasskeyAssertion)(nil),    // 95: proofline.v1.PasskeyAssertion
+	(*Contain)(nil),             // 96: proofline.v1.Contain
+	(*Release)(nil),             // 97: proofline.v1.Release
+	(*RegisterOutlet)(nil),      // 98: proofline.v1.RegisterOutlet
+	(*RemoveOutlet)(nil),        // 99: proofline.v1.RemoveOutlet
+	(*ResumeOutlet)(nil),        // 100: proofline.v1.ResumeOutlet
+	(*VerifyOutlet)(nil),        // 101: proofline.v1.VerifyOutlet
+	(*RevokePasskey)(nil),       // 102: proofline.v1.RevokePasskey
+	(*EraseSubject)(nil),        // 103: proofline.v1.EraseSubject
+	(*SetRetention)(nil),        // 104: proofline.v1.SetRetention
+	(*ErasePayloads)(nil),       // 105: proofline.v1.ErasePayloads
+	(*WithdrawErasure)(nil),     // 106: proofline.v1.WithdrawErasure
+	(Vantage)(0),                // 107: proofline.v1.Vantage
+	(*Deployment)(nil),          // 108: proofline.v1.Deployment
+	(Classification)(0),         // 109: proofline.v1.Classification
+	(*Target)(nil),              // 110: proofline.v1.Target
 }
 var file_proofline_v1_entry_proto_depIdxs = []int32{
 	30,  // 0: proofline.v1.EntryCore.session:type_name -> proofline.v1.SessionPosition
@@ -8072,14 +8169,14 @@ var file_proofline_v1_entry_proto_depIdxs = []int32{
 	43,  // 6: proofline.v1.EntryCore.equivocation:type_name -> proofline.v1.Equivocation
 	44,  // 7: proofline.v1.EntryCore.lane_opened:type_name -> proofline.v1.LaneOpened
 	46,  // 8: proofline.v1.EntryCore.lane_closed:type_name -> proofline.v1.LaneClosed
-	89,  // 9: proofline.v1.EntryCore.containment:type_name -> proofline.v1.Containment
-	90,  // 10: proofline.v1.EntryCore.outlet_delivery:type_name -> proofline.v1.OutletDelivery
+	90,  // 9: proofline.v1.EntryCore.containment:type_name -> proofline.v1.Containment
+	91,  // 10: proofline.v1.EntryCore.outlet_delivery:type_name -> proofline.v1.OutletDelivery
 	25,  // 11: proofline.v1.EntryCore.state_commitment:type_name -> proofline.v1.StateCommitment
 	28,  // 12: proofline.v1.EntryCore.access_recorded:type_name -> proofline.v1.AccessRecorded
 	26,  // 13: proofline.v1.EntryCore.erasure_deferred:type_name -> proofline.v1.ErasureDeferred
 	15,  // 14: proofline.v1.EntryCore.log_ended:type_name -> proofline.v1.LogEnded
 	53,  // 15: proofline.v1.EntryCore.inherited_collector:type_name -> proofline.v1.RegisterCollector
-	91,  // 16: proofline.v1.EntryCore.inherited_passkey:type_name -> proofline.v1.RegisterPasskey
+	92,  // 16: proofline.v1.EntryCore.inherited_passkey:type_name -> proofline.v1.RegisterPasskey
 	27,  // 17: proofline.v1.EntryCore.erasure_carried_out:type_name -> proofline.v1.ErasureCarriedOut
 	16,  // 18: proofline.v1.LogEnded.misdated:type_name -> proofline.v1.MisdatedStretch
 	49,  // 19: proofline.v1.Predecessor.order:type_name -> proofline.v1.SignedCommand
@@ -8093,14 +8190,14 @@ var file_proofline_v1_entry_proto_depIdxs = []int32{
 	0,   // 27: proofline.v1.AccessRecorded.kind:type_name -> proofline.v1.AccessKind
 	31,  // 28: proofline.v1.SessionPosition.continues:type_name -> proofline.v1.EarlierSession
 	33,  // 29: proofline.v1.RecordedEvent.at:type_name -> proofline.v1.BatchPosition
-	92,  // 30: proofline.v1.Decision.verdict:type_name -> proofline.v1.Verdict
+	93,  // 30: proofline.v1.Decision.verdict:type_name -> proofline.v1.Verdict
 	37,  // 31: proofline.v1.Decision.findings:type_name -> proofline.v1.Finding
 	36,  // 32: proofline.v1.Decision.token:type_name -> proofline.v1.TokenGrant
 	35,  // 33: proofline.v1.Decision.relations:type_name -> proofline.v1.Relations
 	1,   // 34: proofline.v1.Relations.result:type_name -> proofline.v1.CallResult
 	2,   // 35: proofline.v1.Relations.exceeded:type_name -> proofline.v1.ExceededLimit
 	3,   // 36: proofline.v1.TokenGrant.refusal:type_name -> proofline.v1.TokenRefusal
-	93,  // 37: proofline.v1.Finding.severity:type_name -> proofline.v1.Severity
+	94,  // 37: proofline.v1.Finding.severity:type_name -> proofline.v1.Severity
 	4,   // 38: proofline.v1.Finding.kind:type_name -> proofline.v1.FindingKind
 	39,  // 39: proofline.v1.Genesis.operators:type_name -> proofline.v1.OperatorKey
 	40,  // 40: proofline.v1.Genesis.nodes:type_name -> proofline.v1.NodeKey
@@ -8114,82 +8211,83 @@ var file_proofline_v1_entry_proto_depIdxs = []int32{
 	45,  // 48: proofline.v1.LaneOpened.request:type_name -> proofline.v1.SignedOpenLane
 	33,  // 49: proofline.v1.LaneClosed.at:type_name -> proofline.v1.BatchPosition
 	50,  // 50: proofline.v1.SignedCommand.signatures:type_name -> proofline.v1.CommandSignature
-	94,  // 51: proofline.v1.CommandSignature.passkey:type_name -> proofline.v1.PasskeyAssertion
+	95,  // 51: proofline.v1.CommandSignature.passkey:type_name -> proofline.v1.PasskeyAssertion
 	53,  // 52: proofline.v1.Command.register_collector:type_name -> proofline.v1.RegisterCollector
-	56,  // 53: proofline.v1.Command.revoke_collector:type_name -> proofline.v1.RevokeCollector
-	60,  // 54: proofline.v1.Command.register_agent:type_name -> proofline.v1.RegisterAgent
-	61,  // 55: proofline.v1.Command.revoke_agent:type_name -> proofline.v1.RevokeAgent
-	62,  // 56: proofline.v1.Command.register_operator:type_name -> proofline.v1.RegisterOperator
-	63,  // 57: proofline.v1.Command.revoke_operator:type_name -> proofline.v1.RevokeOperator
-	64,  // 58: proofline.v1.Command.grant_role:type_name -> proofline.v1.GrantRole
-	65,  // 59: proofline.v1.Command.revoke_role:type_name -> proofline.v1.RevokeRole
-	66,  // 60: proofline.v1.Command.register_node:type_name -> proofline.v1.RegisterNode
-	67,  // 61: proofline.v1.Command.retire_node:type_name -> proofline.v1.RetireNode
-	68,  // 62: proofline.v1.Command.seal_session:type_name -> proofline.v1.SealSession
-	95,  // 63: proofline.v1.Command.contain:type_name -> proofline.v1.Contain
-	96,  // 64: proofline.v1.Command.release:type_name -> proofline.v1.Release
-	97,  // 65: proofline.v1.Command.register_outlet:type_name -> proofline.v1.RegisterOutlet
-	98,  // 66: proofline.v1.Command.remove_outlet:type_name -> proofline.v1.RemoveOutlet
-	99,  // 67: proofline.v1.Command.resume_outlet:type_name -> proofline.v1.ResumeOutlet
-	100, // 68: proofline.v1.Command.verify_outlet:type_name -> proofline.v1.VerifyOutlet
-	91,  // 69: proofline.v1.Command.register_passkey:type_name -> proofline.v1.RegisterPasskey
-	101, // 70: proofline.v1.Command.revoke_passkey:type_name -> proofline.v1.RevokePasskey
-	69,  // 71: proofline.v1.Command.activate_rules:type_name -> proofline.v1.ActivateRules
-	74,  // 72: proofline.v1.Command.declare_purpose:type_name -> proofline.v1.DeclarePurpose
-	75,  // 73: proofline.v1.Command.resolve_approval:type_name -> proofline.v1.ResolveApproval
-	76,  // 74: proofline.v1.Command.withdraw_approval:type_name -> proofline.v1.WithdrawApproval
-	77,  // 75: proofline.v1.Command.pin_tool:type_name -> proofline.v1.PinTool
-	73,  // 76: proofline.v1.Command.stage_rules:type_name -> proofline.v1.StageRules
-	70,  // 77: proofline.v1.Command.activate_exceptions:type_name -> proofline.v1.ActivateExceptions
-	78,  // 78: proofline.v1.Command.register_server:type_name -> proofline.v1.RegisterServer
-	79,  // 79: proofline.v1.Command.change_agent_state:type_name -> proofline.v1.ChangeAgentState
-	81,  // 80: proofline.v1.Command.open_incident:type_name -> proofline.v1.OpenIncident
-	82,  // 81: proofline.v1.Command.advance_incident:type_name -> proofline.v1.AdvanceIncident
-	83,  // 82: proofline.v1.Command.place_hold:type_name -> proofline.v1.PlaceHold
-	84,  // 83: proofline.v1.Command.release_hold:type_name -> proofline.v1.ReleaseHold
-	80,  // 84: proofline.v1.Command.sign_off_review:type_name -> proofline.v1.SignOffReview
-	57,  // 85: proofline.v1.Command.register_token_key:type_name -> proofline.v1.RegisterTokenKey
-	59,  // 86: proofline.v1.Command.revoke_token_key:type_name -> proofline.v1.RevokeTokenKey
-	55,  // 87: proofline.v1.Command.change_pseudonym_keys:type_name -> proofline.v1.ChangePseudonymKeys
+	57,  // 53: proofline.v1.Command.revoke_collector:type_name -> proofline.v1.RevokeCollector
+	61,  // 54: proofline.v1.Command.register_agent:type_name -> proofline.v1.RegisterAgent
+	62,  // 55: proofline.v1.Command.revoke_agent:type_name -> proofline.v1.RevokeAgent
+	63,  // 56: proofline.v1.Command.register_operator:type_name -> proofline.v1.RegisterOperator
+	64,  // 57: proofline.v1.Command.revoke_operator:type_name -> proofline.v1.RevokeOperator
+	65,  // 58: proofline.v1.Command.grant_role:type_name -> proofline.v1.GrantRole
+	66,  // 59: proofline.v1.Command.revoke_role:type_name -> proofline.v1.RevokeRole
+	67,  // 60: proofline.v1.Command.register_node:type_name -> proofline.v1.RegisterNode
+	68,  // 61: proofline.v1.Command.retire_node:type_name -> proofline.v1.RetireNode
+	69,  // 62: proofline.v1.Command.seal_session:type_name -> proofline.v1.SealSession
+	96,  // 63: proofline.v1.Command.contain:type_name -> proofline.v1.Contain
+	97,  // 64: proofline.v1.Command.release:type_name -> proofline.v1.Release
+	98,  // 65: proofline.v1.Command.register_outlet:type_name -> proofline.v1.RegisterOutlet
+	99,  // 66: proofline.v1.Command.remove_outlet:type_name -> proofline.v1.RemoveOutlet
+	100, // 67: proofline.v1.Command.resume_outlet:type_name -> proofline.v1.ResumeOutlet
+	101, // 68: proofline.v1.Command.verify_outlet:type_name -> proofline.v1.VerifyOutlet
+	92,  // 69: proofline.v1.Command.register_passkey:type_name -> proofline.v1.RegisterPasskey
+	102, // 70: proofline.v1.Command.revoke_passkey:type_name -> proofline.v1.RevokePasskey
+	70,  // 71: proofline.v1.Command.activate_rules:type_name -> proofline.v1.ActivateRules
+	75,  // 72: proofline.v1.Command.declare_purpose:type_name -> proofline.v1.DeclarePurpose
+	76,  // 73: proofline.v1.Command.resolve_approval:type_name -> proofline.v1.ResolveApproval
+	77,  // 74: proofline.v1.Command.withdraw_approval:type_name -> proofline.v1.WithdrawApproval
+	78,  // 75: proofline.v1.Command.pin_tool:type_name -> proofline.v1.PinTool
+	74,  // 76: proofline.v1.Command.stage_rules:type_name -> proofline.v1.StageRules
+	71,  // 77: proofline.v1.Command.activate_exceptions:type_name -> proofline.v1.ActivateExceptions
+	79,  // 78: proofline.v1.Command.register_server:type_name -> proofline.v1.RegisterServer
+	80,  // 79: proofline.v1.Command.change_agent_state:type_name -> proofline.v1.ChangeAgentState
+	82,  // 80: proofline.v1.Command.open_incident:type_name -> proofline.v1.OpenIncident
+	83,  // 81: proofline.v1.Command.advance_incident:type_name -> proofline.v1.AdvanceIncident
+	84,  // 82: proofline.v1.Command.place_hold:type_name -> proofline.v1.PlaceHold
+	85,  // 83: proofline.v1.Command.release_hold:type_name -> proofline.v1.ReleaseHold
+	81,  // 84: proofline.v1.Command.sign_off_review:type_name -> proofline.v1.SignOffReview
+	58,  // 85: proofline.v1.Command.register_token_key:type_name -> proofline.v1.RegisterTokenKey
+	60,  // 86: proofline.v1.Command.revoke_token_key:type_name -> proofline.v1.RevokeTokenKey
+	56,  // 87: proofline.v1.Command.change_pseudonym_keys:type_name -> proofline.v1.ChangePseudonymKeys
 	54,  // 88: proofline.v1.Command.set_privacy_check:type_name -> proofline.v1.SetPrivacyCheck
-	102, // 89: proofline.v1.Command.erase_subject:type_name -> proofline.v1.EraseSubject
-	103, // 90: proofline.v1.Command.set_retention:type_name -> proofline.v1.SetRetention
-	104, // 91: proofline.v1.Command.erase_payloads:type_name -> proofline.v1.ErasePayloads
-	105, // 92: proofline.v1.Command.withdraw_erasure:type_name -> proofline.v1.WithdrawErasure
-	52,  // 93: proofline.v1.Command.raise_apply_version:type_name -> proofline.v1.RaiseApplyVersion
-	18,  // 94: proofline.v1.Command.end_log:type_name -> proofline.v1.EndLog
-	23,  // 95: proofline.v1.Command.confirm_recovery:type_name -> proofline.v1.ConfirmRecovery
-	106, // 96: proofline.v1.RegisterCollector.vantages:type_name -> proofline.v1.Vantage
-	58,  // 97: proofline.v1.RegisterTokenKey.key:type_name -> proofline.v1.TokenKey
-	8,   // 98: proofline.v1.TokenKey.algorithm:type_name -> proofline.v1.TokenAlgorithm
-	107, // 99: proofline.v1.RegisterAgent.deployment:type_name -> proofline.v1.Deployment
-	39,  // 100: proofline.v1.RegisterOperator.operator:type_name -> proofline.v1.OperatorKey
-	41,  // 101: proofline.v1.GrantRole.grant:type_name -> proofline.v1.RoleGrant
-	41,  // 102: proofline.v1.RevokeRole.grant:type_name -> proofline.v1.RoleGrant
-	40,  // 103: proofline.v1.RegisterNode.node:type_name -> proofline.v1.NodeKey
-	71,  // 104: proofline.v1.ActivateRules.bundle:type_name -> proofline.v1.RuleBundle
-	71,  // 105: proofline.v1.ActivateExceptions.bundle:type_name -> proofline.v1.RuleBundle
-	72,  // 106: proofline.v1.RuleBundle.files:type_name -> proofline.v1.BundledFile
-	108, // 107: proofline.v1.DeclarePurpose.classification_max:type_name -> proofline.v1.Classification
-	92,  // 108: proofline.v1.ResolveApproval.verdict:type_name -> proofline.v1.Verdict
-	9,   // 109: proofline.v1.ChangeAgentState.state:type_name -> proofline.v1.AgentState
-	10,  // 110: proofline.v1.SignOffReview.decision:type_name -> proofline.v1.ReviewDecision
-	93,  // 111: proofline.v1.OpenIncident.severity:type_name -> proofline.v1.Severity
-	11,  // 112: proofline.v1.AdvanceIncident.stage:type_name -> proofline.v1.IncidentStage
-	12,  // 113: proofline.v1.AdvanceIncident.cause:type_name -> proofline.v1.IncidentCause
-	109, // 114: proofline.v1.PlaceHold.target:type_name -> proofline.v1.Target
-	85,  // 115: proofline.v1.SessionProof.last:type_name -> proofline.v1.ProvenEntry
-	88,  // 116: proofline.v1.SessionEvidence.members:type_name -> proofline.v1.SessionMember
-	48,  // 117: proofline.v1.SessionEvidence.statements:type_name -> proofline.v1.BatchStatement
-	85,  // 118: proofline.v1.SessionEvidence.last:type_name -> proofline.v1.ProvenEntry
-	85,  // 119: proofline.v1.SessionEvidence.registrations:type_name -> proofline.v1.ProvenEntry
-	87,  // 120: proofline.v1.SessionEvidence.earlier:type_name -> proofline.v1.SessionEvidence
-	21,  // 121: proofline.v1.SessionEvidence.loss_reports:type_name -> proofline.v1.RecordedLossReport
-	122, // [122:122] is the sub-list for method output_type
-	122, // [122:122] is the sub-list for method input_type
-	122, // [122:122] is the sub-list for extension type_name
-	122, // [122:122] is the sub-list for extension extendee
-	0,   // [0:122] is the sub-list for field type_name
+	55,  // 89: proofline.v1.Command.set_map_exemption:type_name -> proofline.v1.SetMapExemption
+	103, // 90: proofline.v1.Command.erase_subject:type_name -> proofline.v1.EraseSubject
+	104, // 91: proofline.v1.Command.set_retention:type_name -> proofline.v1.SetRetention
+	105, // 92: proofline.v1.Command.erase_payloads:type_name -> proofline.v1.ErasePayloads
+	106, // 93: proofline.v1.Command.withdraw_erasure:type_name -> proofline.v1.WithdrawErasure
+	52,  // 94: proofline.v1.Command.raise_apply_version:type_name -> proofline.v1.RaiseApplyVersion
+	18,  // 95: proofline.v1.Command.end_log:type_name -> proofline.v1.EndLog
+	23,  // 96: proofline.v1.Command.confirm_recovery:type_name -> proofline.v1.ConfirmRecovery
+	107, // 97: proofline.v1.RegisterCollector.vantages:type_name -> proofline.v1.Vantage
+	59,  // 98: proofline.v1.RegisterTokenKey.key:type_name -> proofline.v1.TokenKey
+	8,   // 99: proofline.v1.TokenKey.algorithm:type_name -> proofline.v1.TokenAlgorithm
+	108, // 100: proofline.v1.RegisterAgent.deployment:type_name -> proofline.v1.Deployment
+	39,  // 101: proofline.v1.RegisterOperator.operator:type_name -> proofline.v1.OperatorKey
+	41,  // 102: proofline.v1.GrantRole.grant:type_name -> proofline.v1.RoleGrant
+	41,  // 103: proofline.v1.RevokeRole.grant:type_name -> proofline.v1.RoleGrant
+	40,  // 104: proofline.v1.RegisterNode.node:type_name -> proofline.v1.NodeKey
+	72,  // 105: proofline.v1.ActivateRules.bundle:type_name -> proofline.v1.RuleBundle
+	72,  // 106: proofline.v1.ActivateExceptions.bundle:type_name -> proofline.v1.RuleBundle
+	73,  // 107: proofline.v1.RuleBundle.files:type_name -> proofline.v1.BundledFile
+	109, // 108: proofline.v1.DeclarePurpose.classification_max:type_name -> proofline.v1.Classification
+	93,  // 109: proofline.v1.ResolveApproval.verdict:type_name -> proofline.v1.Verdict
+	9,   // 110: proofline.v1.ChangeAgentState.state:type_name -> proofline.v1.AgentState
+	10,  // 111: proofline.v1.SignOffReview.decision:type_name -> proofline.v1.ReviewDecision
+	94,  // 112: proofline.v1.OpenIncident.severity:type_name -> proofline.v1.Severity
+	11,  // 113: proofline.v1.AdvanceIncident.stage:type_name -> proofline.v1.IncidentStage
+	12,  // 114: proofline.v1.AdvanceIncident.cause:type_name -> proofline.v1.IncidentCause
+	110, // 115: proofline.v1.PlaceHold.target:type_name -> proofline.v1.Target
+	86,  // 116: proofline.v1.SessionProof.last:type_name -> proofline.v1.ProvenEntry
+	89,  // 117: proofline.v1.SessionEvidence.members:type_name -> proofline.v1.SessionMember
+	48,  // 118: proofline.v1.SessionEvidence.statements:type_name -> proofline.v1.BatchStatement
+	86,  // 119: proofline.v1.SessionEvidence.last:type_name -> proofline.v1.ProvenEntry
+	86,  // 120: proofline.v1.SessionEvidence.registrations:type_name -> proofline.v1.ProvenEntry
+	88,  // 121: proofline.v1.SessionEvidence.earlier:type_name -> proofline.v1.SessionEvidence
+	21,  // 122: proofline.v1.SessionEvidence.loss_reports:type_name -> proofline.v1.RecordedLossReport
+	123, // [123:123] is the sub-list for method output_type
+	123, // [123:123] is the sub-list for method input_type
+	123, // [123:123] is the sub-list for extension type_name
+	123, // [123:123] is the sub-list for extension extendee
+	0,   // [0:123] is the sub-list for field type_name
 }
 
 func init() { file_proofline_v1_entry_proto_init() }
@@ -8260,6 +8358,7 @@ func file_proofline_v1_entry_proto_init() {
 		(*Command_RevokeTokenKey)(nil),
 		(*Command_ChangePseudonymKeys)(nil),
 		(*Command_SetPrivacyCheck)(nil),
+		(*Command_SetMapExemption)(nil),
 		(*Command_EraseSubject)(nil),
 		(*Command_SetRetention)(nil),
 		(*Command_ErasePayloads)(nil),
@@ -8274,7 +8373,7 @@ func file_proofline_v1_entry_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proofline_v1_entry_proto_rawDesc), len(file_proofline_v1_entry_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   76,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

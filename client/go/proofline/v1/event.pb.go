@@ -1242,6 +1242,7 @@ type Event struct {
 	Request         *CallerRequest         `protobuf:"bytes,16,opt,name=request,proto3" json:"request,omitempty"`                                        // names it alike in all collectors that share the tenant's keys. From apply version 5
 	Unasked         bool                   `protobuf:"varint,17,opt,name=unasked,proto3" json:"unasked,omitempty"`                                       // of an intent: the call has run, so the verdict stops nothing. From apply version 5
 	Filtered        *FilterMark            `protobuf:"bytes,18,opt,name=filtered,proto3" json:"filtered,omitempty"`                                      // on the first event of a batch: all its events have passed Proofline's privacy filter. From apply version 7
+	ToolMapsDigest  []byte                 `protobuf:"bytes,19,opt,name=tool_maps_digest,json=toolMapsDigest,proto3" json:"tool_maps_digest,omitempty"`  // of an intent that asks for a verdict: 32 bytes, the digest of the activated tool maps that read the call. From apply version 7
 	// Types that are valid to be assigned to Body:
 	//
 	//	*Event_RunStarted
@@ -1425,6 +1426,13 @@ func (x *Event) GetUnasked() bool {
 func (x *Event) GetFiltered() *FilterMark {
 	if x != nil {
 		return x.Filtered
+	}
+	return nil
+}
+
+func (x *Event) GetToolMapsDigest() []byte {
+	if x != nil {
+		return x.ToolMapsDigest
 	}
 	return nil
 }
@@ -5201,7 +5209,7 @@ var File_proofline_v1_event_proto protoreflect.FileDescriptor
 
 const file_proofline_v1_event_proto_rawDesc = "" +
 	"\n" +
-	"\x18proofline/v1/event.proto\x12\fproofline.v1\"\xa6\x13\n" +
+	"\x18proofline/v1/event.proto\x12\fproofline.v1\"\xd0\x13\n" +
 	"\x05Event\x12\x19\n" +
 	"\bevent_id\x18\x01 \x01(\fR\aeventId\x12\x1b\n" +
 	"\ttenant_id\x18\x02 \x01(\tR\btenantId\x12(\n" +
@@ -5224,7 +5232,8 @@ const file_proofline_v1_event_proto_rawDesc = "" +
 	"\rtoken_request\x18\x0f \x01(\v2\x1a.proofline.v1.TokenRequestR\ftokenRequest\x125\n" +
 	"\arequest\x18\x10 \x01(\v2\x1b.proofline.v1.CallerRequestR\arequest\x12\x18\n" +
 	"\aunasked\x18\x11 \x01(\bR\aunasked\x124\n" +
-	"\bfiltered\x18\x12 \x01(\v2\x18.proofline.v1.FilterMarkR\bfiltered\x12;\n" +
+	"\bfiltered\x18\x12 \x01(\v2\x18.proofline.v1.FilterMarkR\bfiltered\x12(\n" +
+	"\x10tool_maps_digest\x18\x13 \x01(\fR\x0etoolMapsDigest\x12;\n" +
 	"\vrun_started\x18\x14 \x01(\v2\x18.proofline.v1.RunStartedH\x00R\n" +
 	"runStarted\x125\n" +
 	"\trun_ended\x18\x15 \x01(\v2\x16.proofline.v1.RunEndedH\x00R\brunEnded\x12G\n" +

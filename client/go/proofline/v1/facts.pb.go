@@ -171,6 +171,8 @@ type Facts struct {
 	ScopeCovers             *bool   `protobuf:"varint,180,opt,name=scope_covers,json=scopeCovers,proto3,oneof" json:"scope_covers,omitempty"`                                       // an approver chose a scope that covers this intent: the same person, agent, tool, outline and `ask-first` resources. From apply version 4
 	UnsourcedLocal          *bool   `protobuf:"varint,181,opt,name=unsourced_local,json=unsourcedLocal,proto3,oneof" json:"unsourced_local,omitempty"`                              // each untrusted target came from nowhere, and is a local file or a read that carries no data; absent unless the event has a provenance. From apply version 5
 	Repeats                 *uint64 `protobuf:"varint,182,opt,name=repeats,proto3,oneof" json:"repeats,omitempty"`                                                                  // how many of the session's last 32 calls, with this one, have its tool and arguments. Second reports and attempts that await an approval do not count; absent unless it is an intent with an `action_digest`. From apply version 5
+	PurposeUnknown          *bool   `protobuf:"varint,183,opt,name=purpose_unknown,json=purposeUnknown,proto3,oneof" json:"purpose_unknown,omitempty"`                              // the event or its session names a purpose that is not declared, in a tenant that has declared some. From apply version 7
+	RecordsUnknown          *bool   `protobuf:"varint,184,opt,name=records_unknown,json=recordsUnknown,proto3,oneof" json:"records_unknown,omitempty"`                              // the records that this tool returned earlier in the session could not be counted; absent unless it is an intent. From apply version 7
 	unknownFields           protoimpl.UnknownFields
 	sizeCache               protoimpl.SizeCache
 }
@@ -1066,11 +1068,25 @@ func (x *Facts) GetRepeats() uint64 {
 	return 0
 }
 
+func (x *Facts) GetPurposeUnknown() bool {
+	if x != nil && x.PurposeUnknown != nil {
+		return *x.PurposeUnknown
+	}
+	return false
+}
+
+func (x *Facts) GetRecordsUnknown() bool {
+	if x != nil && x.RecordsUnknown != nil {
+		return *x.RecordsUnknown
+	}
+	return false
+}
+
 var File_proofline_v1_facts_proto protoreflect.FileDescriptor
 
 const file_proofline_v1_facts_proto_rawDesc = "" +
 	"\n" +
-	"\x18proofline/v1/facts.proto\x12\fproofline.v1\"\xd1&\n" +
+	"\x18proofline/v1/facts.proto\x12\fproofline.v1\"\xd7'\n" +
 	"\x05Facts\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12\x14\n" +
@@ -1206,7 +1222,9 @@ const file_proofline_v1_facts_proto_rawDesc = "" +
 	"\fscope_covers\x18\xb4\x01 \x01(\bH\n" +
 	"R\vscopeCovers\x88\x01\x01\x12-\n" +
 	"\x0funsourced_local\x18\xb5\x01 \x01(\bH\vR\x0eunsourcedLocal\x88\x01\x01\x12\x1e\n" +
-	"\arepeats\x18\xb6\x01 \x01(\x04H\fR\arepeats\x88\x01\x01B\x12\n" +
+	"\arepeats\x18\xb6\x01 \x01(\x04H\fR\arepeats\x88\x01\x01\x12-\n" +
+	"\x0fpurpose_unknown\x18\xb7\x01 \x01(\bH\rR\x0epurposeUnknown\x88\x01\x01\x12-\n" +
+	"\x0frecords_unknown\x18\xb8\x01 \x01(\bH\x0eR\x0erecordsUnknown\x88\x01\x01B\x12\n" +
 	"\x10_approval_coversB\x18\n" +
 	"\x16_session_denied_recentB\x19\n" +
 	"\x17_session_spawned_recentB\x1c\n" +
@@ -1222,7 +1240,9 @@ const file_proofline_v1_facts_proto_rawDesc = "" +
 	"\r_scope_coversB\x12\n" +
 	"\x10_unsourced_localB\n" +
 	"\n" +
-	"\b_repeatsB6\n" +
+	"\b_repeatsB\x12\n" +
+	"\x10_purpose_unknownB\x12\n" +
+	"\x10_records_unknownB6\n" +
 	"\fproofline.v1B\n" +
 	"FactsProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3"
 

@@ -1,12 +1,14 @@
 //! Classifies the calls of a session in chronological order.
 
 mod argument_kinds;
+mod json_texts;
 mod mapped_call;
+mod stated;
 mod unmapped;
 
 use std::{collections::BTreeMap, fmt};
 
-use proofline_proto::v1;
+use proofline_proto::{UNKNOWN_RECORDS, v1};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
@@ -21,6 +23,7 @@ use crate::{
     name,
     program::Effect,
     pseudonym::Pseudonyms,
+    spec::ToolSpec,
     tags::{OWN_WORK, settle_qualifiers},
     target::{CallTargets, TargetFinder},
     verbs::verb_by_name,
@@ -28,6 +31,7 @@ use crate::{
 };
 
 pub use crate::outline::UNREADABLE;
+pub use stated::UnreadCall;
 
 /// How much of an unreadable value a message shows.
 const SHOWN_CHARACTERS_MAX: usize = 60;
@@ -57,22 +61,37 @@ pub struct UnreadableValue {
 
 /// The path of a record that an earlier call showed.
 const RECORD: &str = "known";
+/// What stands for a path where the call's server, its tool's name, or the map is at fault.
+const SERVER: &str = "server";
+const ALIAS: &str = "tool_alias";
+const UNITS: &str = "minor_units";
 
 impl UnreadableValue {
     /// Says what the caller can do about it.
     #[must_use]
     pub fn remedy(&self) -> &'static str {
-        if self.path == RECORD {
-            "Look up the record again."
-        } else {
-            "Give a plain number or id."
+        match self.path.as_str() {
+            RECORD => "Look up the record again.",
+            SERVER => "The agent's author must name the tool's server.",
+            ALIAS => "A registrar must use the server's own name for the tool there.",
+            UNITS => "A registrar must add it to the tool map.",
+            _ => "Give a plain number or id.",
         }
     }
 
-    fn lost_record() -> Self {
+    fn new(path: &str, problem: impl Into<String>) -> Self {
         Self {
-            path: RECORD.to_owned(),
-            problem: "is not remembered here".to_owned(),
+            path: path.to_owned(),
+            problem: problem.into(),
+        }
+    }
+
+    /// Returns the resource by which rules learn of it.
+    fn resource(&self) -> v1::Resource {
+        v1::Resource {
+            uri: format!("{UNREADABLE}:{}", self.path),
+            tags: vec![UNREADABLE.to_owned()],
+            ..Default::default()
         }
     }
 
@@ -152,6 +171,24 @@ pub struct CallEffects {
     pub amount_minor: u64,
 }
 
+impl CallEffects {
+    /// Takes the number of records that the call's reporter states, if that is more, or if the map
+    /// could not count them.
+    #[must_use]
+    pub fn with_stated_records(mut self, stated: u64) -> Self {
+        let is_known = |access: &v1::DataAccess| {
+            access
+                .resource
+                .as_ref()
+                .is_none_or(|it| it.uri != UNKNOWN_RECORDS)
+        };
+        self.accesses
+            .retain(|access| stated == 0 || is_known(access));
+        self.records = self.records.max(stated);
+        self
+    }
+}
+
 /// Classifies the calls of one trace or session, and caches the records that earlier results
 /// showed.
 #[derive(Debug)]
@@ -164,6 +201,8 @@ pub struct CallClassifier<'a> {
     hints: Option<&'a ToolHints>,
     holds_unmapped: bool,
     lacks_records: bool,
+    /// The rule or map that names the tool as the model sees it.
+    lapsed_name: Option<String>,
 }
 
 impl<'a> CallClassifier<'a> {
@@ -182,6 +221,7 @@ impl<'a> CallClassifier<'a> {
             hints: None,
             holds_unmapped: false,
             lacks_records: false,
+            lapsed_name: None,
         }
     }
 
@@ -231,6 +271,21 @@ impl<'a> CallClassifier<'a> {
         }
     }
 
+    /// Takes the name under which the model sees the call's tool, and a rule that knows the tool by
+    /// that name alone. If there is such a rule or map, it would not apply, so the call is unreadable.
+    #[must_use]
+    pub fn with_alias(self, call: &Call<'_>, alias: &str, rule: Option<&str>) -> Self {
+        let is_mapped_by_alias = !self.knows(call) && self.map.find(call.server, alias).is_some();
+        let lapsed_name = match rule {
+            Some(rule) => Some(format!("rule {rule}")),
+            None => is_mapped_by_alias.then(|| "a tool map".to_owned()),
+        };
+        Self {
+            lapsed_name,
+            ..self
+        }
+    }
+
     /// Begins with the records that earlier results showed, by the URIs of their resources.
     #[must_use]
     pub fn with_records(self, known: BTreeMap<String, Value>) -> Self {
@@ -253,11 +308,7 @@ impl<'a> CallClassifier<'a> {
             matched: None,
             workspace: &self.workspace,
         };
-        let resources = self
-            .map
-            .find(call.server, call.tool)
-            .into_iter()
-            .flat_map(|tool| &tool.resource);
+        let resources = self.spec(call).into_iter().flat_map(|tool| &tool.resource);
         resources
             .filter_map(|resource| resource.uri.fill(&before, self.subjects))
             .collect()
@@ -266,14 +317,13 @@ impl<'a> CallClassifier<'a> {
     /// Tells whether the map says what a tool does.
     #[must_use]
     pub fn knows(&self, call: &Call<'_>) -> bool {
-        self.map.find(call.server, call.tool).is_some()
+        self.spec(call).is_some()
     }
 
     /// Returns the currency of a call's amount; empty if the map names none.
     #[must_use]
     pub fn currency(&self, call: &Call<'_>) -> &str {
-        let tool = self.map.find(call.server, call.tool);
-        let amount = tool.and_then(|tool| tool.amount.as_ref());
+        let amount = self.spec(call).and_then(|tool| tool.amount.as_ref());
         amount.map_or("", |amount| &amount.currency)
     }
 
@@ -309,7 +359,11 @@ impl<'a> CallClassifier<'a> {
         let (mut reading, arguments) = match &mapped {
             Some(known) => {
                 tool.declared_hints = self.hints.and_then(ToolHints::beside_map);
-                (known.intent(self.map, tool), known.canonical_arguments())
+                let mut reading = known.intent(self.map, tool.clone());
+                if let Some(parsed) = known.parsed_arguments(self.map) {
+                    reading.add_reading(known.with_arguments(&parsed).intent(self.map, tool));
+                }
+                (reading, known.canonical_arguments())
             }
             None => {
                 self.hints
@@ -372,6 +426,13 @@ impl<'a> CallClassifier<'a> {
             );
         }
 
+        for mistake in self.naming_mistakes(call) {
+            let resources = &mut reading.intent.resources;
+            resources.push(mistake.resource());
+            *resources = fit(std::mem::take(resources));
+            reading.unreadable.push(mistake);
+        }
+
         let MappedIntent {
             mut intent,
             unreadable,
@@ -409,6 +470,8 @@ impl<'a> CallClassifier<'a> {
         let Some(known) = self.find(call, result) else {
             return CallEffects::default();
         };
+        let parsed = known.parsed_arguments(self.map);
+        let known = known.with_arguments(parsed.as_ref().unwrap_or(call.arguments));
         let (happened, shown) = (known.effects(None), known.result_records());
         self.known.extend(shown);
         happened
@@ -437,8 +500,34 @@ impl<'a> CallClassifier<'a> {
         effects
     }
 
+    /// Returns why rules and maps may miss the call by its name.
+    fn naming_mistakes(&self, call: &Call<'_>) -> impl Iterator<Item = UnreadableValue> {
+        // Exporters of telemetry often leave the server out.
+        let server = self.map.find_on_any_server(call.server, call.tool);
+        let server = server
+            .filter(|_| !self.workspace.is_assumed())
+            .map(|(server, _)| {
+                UnreadableValue::new(
+                    SERVER,
+                    format!("is missing, and the map of {server:?} has this tool"),
+                )
+            });
+        let alias = self.lapsed_name.as_ref().map(|place| {
+            UnreadableValue::new(
+                ALIAS,
+                format!("is the name by which {place} knows this tool"),
+            )
+        });
+        server.into_iter().chain(alias)
+    }
+
+    fn spec(&self, call: &Call<'_>) -> Option<&'a ToolSpec> {
+        let of_server = || Some(self.map.find_on_any_server(call.server, call.tool)?.1);
+        self.map.find(call.server, call.tool).or_else(of_server)
+    }
+
     fn find<'s>(&'s self, call: &Call<'s>, result: Option<&'s Value>) -> Option<MappedCall<'s>> {
-        let tool = self.map.find(call.server, call.tool)?;
+        let tool = self.spec(call)?;
         let known = self
             .record_uris(call)
             .iter()

@@ -106,6 +106,14 @@ impl JsonPath {
         }
     }
 
+    /// Returns the path of its first steps.
+    pub(crate) fn parent(&self, depth: usize) -> Self {
+        Self {
+            root: self.root,
+            steps: self.steps.split_at(depth).0.to_vec(),
+        }
+    }
+
     /// Returns every value at the place.
     pub(crate) fn values<'a>(&self, call: &CallValues<'a>) -> Vec<&'a Value> {
         let root = match self.root {
@@ -149,12 +157,8 @@ impl JsonPath {
 
     /// Returns whether the place is in the elements of a list that has none.
     pub(crate) fn is_in_empty_list(&self, call: &CallValues<'_>) -> bool {
-        let parent = |depth| Self {
-            root: self.root,
-            steps: self.steps.split_at(depth).0.to_vec(),
-        };
         (1..self.steps.len()).any(|depth| {
-            parent(depth)
+            self.parent(depth)
                 .values(call)
                 .iter()
                 .any(|value| value.as_array().is_some_and(Vec::is_empty))
@@ -165,19 +169,12 @@ impl JsonPath {
     /// read the other.
     pub(crate) fn is_ambiguous(&self, call: &CallValues<'_>) -> bool {
         self.steps.iter().enumerate().any(|(depth, step)| {
-            let parent = Self {
-                root: self.root,
-                steps: self.steps.split_at(depth).0.to_vec(),
-            };
-            let mut objects = parent
+            let mut objects = self
+                .parent(depth)
                 .elements(call)
                 .into_iter()
                 .filter_map(Value::as_object);
-            objects.any(|members| {
-                members
-                    .keys()
-                    .any(|name| name != step && name.eq_ignore_ascii_case(step))
-            })
+            objects.any(|members| members.keys().any(|name| differs_only_in_case(name, step)))
         })
     }
 
@@ -205,6 +202,18 @@ impl JsonPath {
         }
         texts
     }
+}
+
+/// Returns whether a parser that ignores case would take one name for another. Go's also takes the
+/// Kelvin sign for a k, and the long s for an s.
+#[must_use]
+pub fn differs_only_in_case(name: &str, other: &str) -> bool {
+    fn folded(text: &str) -> impl Iterator<Item = char> {
+        text.chars()
+            .flat_map(char::to_lowercase)
+            .flat_map(char::to_uppercase)
+    }
+    name != other && folded(name).eq(folded(other))
 }
 
 fn scalar(value: &Value) -> Option<String> {

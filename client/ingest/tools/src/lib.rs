@@ -45,7 +45,6 @@ mod condition;
 mod draft;
 mod effects;
 mod enums;
-mod glob;
 mod hints;
 mod json_path;
 mod map;
@@ -70,11 +69,12 @@ mod verbs;
 mod workspace;
 
 pub use classifier::{
-    Call, CallClassifier, CallEffects, CallIntent, CallReading, UNREADABLE, UnreadableValue,
-    needs_refusal,
+    Call, CallClassifier, CallEffects, CallIntent, CallReading, UNREADABLE, UnreadCall,
+    UnreadableValue, needs_refusal,
 };
 pub use draft::draft_map;
 pub use hints::ToolHints;
+pub use json_path::differs_only_in_case;
 pub use map::ToolMap;
 pub use name::without_server;
 pub use origin::{ResultText, SearchableText, SessionText, SessionTexts};

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, str::FromStr, sync::LazyLock};
 
-use proofline_proto::v1::{ActionIntent, ActionVerb};
+use proofline_proto::v1::{ActionIntent, ActionVerb, Tool};
 use serde::Deserialize;
 
 use crate::{
@@ -91,6 +91,9 @@ pub struct ToolMap {
     shell_token: ShellPolicies,
     #[serde(skip)]
     pub(crate) has_outlines: bool,
+    /// Whether an amount without units is unreadable.
+    #[serde(skip)]
+    pub(crate) requires_units: bool,
     #[serde(skip)]
     warnings: Vec<String>,
 }
@@ -168,6 +171,7 @@ impl ToolMap {
         self.works_on_main.extend(later.works_on_main);
         self.read_unmapped = later.read_unmapped.or(self.read_unmapped);
         self.has_outlines |= later.has_outlines;
+        self.requires_units |= later.requires_units;
         self
     }
 
@@ -219,13 +223,64 @@ impl ToolMap {
         self.read_unmapped == Some(true)
     }
 
-    /// Returns the tools of a name on the servers that are recognised under any name.
-    pub(crate) fn namesakes<'m>(&'m self, tool: &'m str) -> impl Iterator<Item = &'m ToolSpec> {
+    /// Returns the tools of a name on the servers that are recognised under any name. A call
+    /// without a server may go to any of them.
+    pub(crate) fn namesakes<'m>(&'m self, tool: &'m Tool) -> impl Iterator<Item = &'m ToolSpec> {
+        let may_be_it = |it: &&ServerTools| it.recognize == Some(true) || tool.server_id.is_empty();
+        let servers = self.server.values().filter(may_be_it);
+        servers.filter_map(|server| server.tool.get(&tool.name))
+    }
+
+    /// Finds the server's tool that a call without a server may mean. The shipped servers do not
+    /// count: their tools have everyday names, and are [`Self::namesakes`].
+    pub(crate) fn find_on_any_server(&self, server: &str, tool: &str) -> Option<(&str, &ToolSpec)> {
+        if !name::split(server, tool).0.is_empty() || self.find(server, tool).is_some() {
+            return None;
+        }
+
+        let is_shipped = |server: &str| {
+            COMMON_MAP
+                .as_ref()
+                .is_some_and(|it| it.find(server, tool).is_some())
+        };
+        self.server.iter().find_map(|(server, tools)| {
+            let spec = tools.tool.get(tool).filter(|_| !is_shipped(server))?;
+            Some((server.as_str(), spec))
+        })
+    }
+
+    /// Says what to do about the tools that have a currency, and no `minor_units`.
+    #[must_use]
+    pub fn missing_units(&self) -> Option<String> {
+        let lacks = |spec: &ToolSpec| spec.amount.as_ref().is_some_and(|it| it.lacks_units);
+        let tools = self.all_tools().filter(|(_, spec)| lacks(spec));
+        let names: Vec<_> = tools.map(|(name, _)| name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "the amount of {} has a currency, but no unit. Add `minor_units = 100` if 12.50 \
+                 means 1,250 cents, or `minor_units = 1` if the tool takes cents",
+                names.join(", ")
+            )
+        })
+    }
+
+    /// Removes the tools and conditions that another map describes, and returns their names.
+    pub(crate) fn yield_to(&mut self, other: &Self) -> Vec<String> {
+        let mut removed = Vec::new();
         let servers = self
             .server
-            .values()
-            .filter(|server| server.recognize == Some(true));
-        servers.filter_map(move |server| server.tool.get(tool))
+            .iter_mut()
+            .map(|(name, it)| (name.as_str(), &mut it.tool));
+        for (server, tools) in servers.chain([("", &mut self.tool)]) {
+            let known = tools.extract_if(.., |tool, _| other.find(server, tool).is_some());
+            removed.extend(known.map(|(tool, _)| tool));
+        }
+
+        let known = self
+            .when
+            .extract_if(.., |name, _| other.when.contains_key(name));
+        removed.extend(known.map(|(name, _)| format!("when.{name}")));
+        removed
     }
 
     /// Returns a sentence for each name in the map that no call can have.
@@ -264,10 +319,14 @@ impl ToolMap {
     }
 
     fn specs<'m>(&'m self, tool: Option<&'m str>) -> impl Iterator<Item = &'m ToolSpec> {
-        let of_servers = self.server.values().flat_map(|server| &server.tool);
-        let all = self.tool.iter().chain(of_servers);
-        all.filter(move |(name, _)| tool.is_none_or(|tool| tool == *name))
+        self.all_tools()
+            .filter(move |(name, _)| tool.is_none_or(|tool| tool == *name))
             .map(|(_, spec)| spec)
+    }
+
+    fn all_tools(&self) -> impl Iterator<Item = (&String, &ToolSpec)> {
+        let of_servers = self.server.values().flat_map(|server| &server.tool);
+        self.tool.iter().chain(of_servers)
     }
 
     fn impossible_names(&self) -> Vec<String> {
@@ -338,9 +397,7 @@ impl ToolMap {
     /// Returns whether any tool or shell gets an access token.
     #[must_use]
     pub fn has_tokens(&self) -> bool {
-        let of_servers = self.server.values().flat_map(|server| server.tool.values());
-        let mut tools = self.tool.values().chain(of_servers);
-        tools.any(|tool| tool.token.is_some()) || !self.shell_token.0.is_empty()
+        self.specs(None).any(|tool| tool.token.is_some()) || !self.shell_token.0.is_empty()
     }
 
     /// Marks the map as one that the log has.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use proofline_format::unpack_bundle;
+use proofline_format::{NO_TOOL_MAPS, tool_maps_digest, unpack_bundle};
 use proofline_proto::{
     feature::Feature,
     v1::{self, event::Body},
@@ -106,6 +106,27 @@ impl MapChoice {
             .collect()
     }
 
+    /// Puts the choices on top of a bundle's maps, as if they had been activated too: a file takes
+    /// the place of the map with its name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn over_activated(choices: &[Self], bundle: Option<&v1::RuleBundle>) -> Vec<Self> {
+        let is_replaced = |name: &str| {
+            let mut sources = choices.iter().filter_map(|it| it.local.as_ref());
+            sources.any(|(_, source)| source.rsplit_once(' ').is_some_and(|it| it.0 == name))
+        };
+        let mut all = Self::with_activated(&[], bundle);
+        all.retain(|it| !it.log_name.as_deref().is_some_and(is_replaced));
+        all.extend_from_slice(choices);
+        all
+    }
+
+    /// Returns what is wrong with the amounts of the local map.
+    #[must_use]
+    pub fn missing_units(&self) -> Option<String> {
+        self.local.as_ref()?.0.missing_units()
+    }
+
     /// Returns whether the local map gives any tool an access token, which only the log can.
     #[must_use]
     pub fn has_local_tokens(&self) -> bool {
@@ -131,6 +152,13 @@ pub struct SelectionError {
     cause: String,
 }
 
+/// Which description counts if a local file and the log both have one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Precedence {
+    Later,
+    Log,
+}
+
 /// The maps in use at one time.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -141,6 +169,12 @@ pub struct MapSelection {
     pub sources: Vec<String>,
     /// A chosen map that the log does not have. Without it, calls would look harmless.
     pub missing: Option<String>,
+    /// What a proposal names in `tool_maps_digest`. Empty below apply version 7.
+    pub digest: Vec<u8>,
+    /// The tools and conditions of local files that are left out, because the log describes them.
+    pub overruled: Vec<String>,
+    /// That digest, if all maps of the log are among these.
+    bundle_digest: Option<[u8; 32]>,
 }
 
 impl MapSelection {
@@ -153,45 +187,111 @@ impl MapSelection {
         bundle: Option<&v1::RuleBundle>,
         index: u64,
     ) -> Result<Self, SelectionError> {
+        Self::combine(choices, bundle, index, Precedence::Later)
+    }
+
+    /// Returns the maps that read a collector's calls. From apply version 7 these are all activated
+    /// ones, and the chosen ones for the other tools.
+    ///
+    /// # Errors
+    /// [`SelectionError`].
+    pub fn in_force(
+        choices: &[MapChoice],
+        bundle: Option<&v1::RuleBundle>,
+        index: u64,
+        apply_version: u32,
+    ) -> Result<Self, SelectionError> {
+        let mut selection = if Feature::MapsInForce.is_in(apply_version) {
+            let choices = MapChoice::with_activated(choices, bundle);
+            Self::combine(&choices, bundle, index, Precedence::Log)?
+        } else {
+            Self::new(choices, bundle, index)?
+        };
+        selection.raise_apply_version(apply_version);
+        Ok(selection)
+    }
+
+    /// Reads calls as a log of this apply version requires, with the same maps.
+    pub fn raise_apply_version(&mut self, version: u32) {
+        if Feature::MapsInForce.is_in(version) {
+            self.tools.requires_units = true;
+            self.digest = self.bundle_digest.map_or_else(Vec::new, Vec::from);
+        }
+    }
+
+    fn combine(
+        choices: &[MapChoice],
+        bundle: Option<&v1::RuleBundle>,
+        index: u64,
+        precedence: Precedence,
+    ) -> Result<Self, SelectionError> {
         let error = |cause: String| SelectionError { index, cause };
         let files = bundle
             .map(|bundle| unpack_bundle(&bundle.files, &bundle.deflated))
             .transpose()
             .map_err(|cause| error(cause.to_string()))?;
+        let is_chosen = |name: &String| choices.iter().any(|it| it.log_name.as_ref() == Some(name));
+
+        // Shipped maps share files, which are parsed and applied once.
+        let mut logged = Vec::new();
+        for file in files
+            .iter()
+            .flatten()
+            .filter(|it| it.tool_maps.iter().any(is_chosen))
+        {
+            let map: ToolMap = file
+                .text
+                .parse()
+                .map_err(|cause| error(format!("{}: {cause}", file.name)))?;
+            logged.push((&file.tool_maps, map.logged(), false));
+        }
+
         let protocol: ToolMap = PROTOCOL
             .parse()
             .map_err(|cause: toml::de::Error| error(cause.to_string()))?;
+        let has_all = MapChoice::unchosen(choices, bundle).is_empty();
         let mut selection = Self {
             tools: protocol.with_outlines(),
+            bundle_digest: has_all.then(|| bundle.map_or(NO_TOOL_MAPS, tool_maps_digest)),
             ..Self::default()
         };
 
         for choice in choices {
             let name = choice.log_name.clone().unwrap_or_default();
-            let parts: Vec<_> = files
-                .iter()
-                .flatten()
-                .filter(|file| file.tool_maps.contains(&name))
-                .collect();
 
             // A map in the log takes precedence over the local one of the same name.
-            if !parts.is_empty() {
-                for file in parts {
-                    let map: ToolMap = file
-                        .text
-                        .parse()
-                        .map_err(|cause| error(format!("{}: {cause}", file.name)))?;
-                    selection.tools = selection.tools.with(map.logged());
+            if logged.iter().any(|(names, ..)| names.contains(&name)) {
+                for (names, map, is_applied) in &mut logged {
+                    if names.contains(&name) && !std::mem::replace(is_applied, true) {
+                        selection.tools = selection.tools.with(map.clone());
+                    }
                 }
                 selection.sources.push(format!("{name} entry:{index}"));
             } else if let Some((local, source)) = &choice.local {
-                selection.tools = selection.tools.with(local.clone());
+                let mut local = local.clone();
+                if precedence == Precedence::Log && choice.log_name.is_none() {
+                    let overruled = logged.iter().flat_map(|(_, map, _)| local.yield_to(map));
+                    selection.overruled.extend(overruled);
+                }
+                selection.tools = selection.tools.with(local);
                 selection.sources.push(source.clone());
             } else {
                 selection.missing = Some(name);
             }
         }
         Ok(selection)
+    }
+
+    /// Says which parts of the local files are left out.
+    #[must_use]
+    pub fn overruled_warning(&self) -> Option<String> {
+        (!self.overruled.is_empty()).then(|| {
+            format!(
+                "the activated tool maps describe {}, so the local files do not. Registrars change \
+                 that with `proofline rules activate --add --tools FILE`",
+                self.overruled.join(", ")
+            )
+        })
     }
 
     /// Names the maps in an intent or an outcome, and removes the currency, the outline and the

@@ -84,6 +84,22 @@ impl ToolSpec {
 
     /// Returns whether its intent depends on `known`.
     pub(crate) fn reads_record(&self) -> bool {
+        self.described_paths()
+            .any(|path| path.root == PathRoot::Known)
+    }
+
+    /// Returns the paths of what the call acts on, runs or pays.
+    pub(crate) fn operand_paths(&self) -> impl Iterator<Item = &JsonPath> {
+        let uris = self.resource.iter().map(|resource| &resource.uri);
+        let amount = self.amount.iter().map(|amount| match &amount.source {
+            AmountSource::Paid { place, .. } | AmountSource::Refunded { place, .. } => place,
+        });
+        let named = uris.chain(&self.runs).flat_map(Template::paths);
+        named.chain(&self.shell).chain(&self.sql).chain(amount)
+    }
+
+    /// Returns the paths from which its intent gets resources, owners and tags.
+    pub(crate) fn described_paths(&self) -> impl Iterator<Item = &JsonPath> {
         let of_resources = self.resource.iter().flat_map(|resource| {
             let templates = std::iter::once(&resource.uri).chain(&resource.tags);
             templates.flat_map(Template::paths).chain(&resource.owner)
@@ -98,7 +114,6 @@ impl ToolSpec {
             .chain(compared.flatten())
             .chain(self.count.iter().map(|limit| &limit.of))
             .chain(self.when.values().flat_map(Condition::paths))
-            .any(|path| path.root == PathRoot::Known)
     }
 }
 
@@ -135,6 +150,8 @@ pub(crate) struct AmountSpec {
     pub(crate) source: AmountSource,
     /// A code of ISO 4217; empty if the map names none.
     pub(crate) currency: String,
+    /// The map names a currency, and does not say whether its amounts are major or minor units.
+    pub(crate) lacks_units: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -150,8 +167,7 @@ pub(crate) enum AmountSource {
 struct RawAmount {
     paid: Option<JsonPath>,
     refunded: Option<JsonPath>,
-    #[serde(default = "one")]
-    minor_units: u64,
+    minor_units: Option<u64>,
     currency: Option<String>,
 }
 
@@ -167,7 +183,7 @@ impl TryFrom<RawAmount> for AmountSpec {
     type Error = AmountError;
 
     fn try_from(written: RawAmount) -> Result<Self, AmountError> {
-        let minor_units = written.minor_units;
+        let minor_units = written.minor_units.unwrap_or(1);
         let source = match (written.paid, written.refunded) {
             (Some(place), None) => AmountSource::Paid { place, minor_units },
             // What the call itself asks to refund is no list of payments.
@@ -182,6 +198,7 @@ impl TryFrom<RawAmount> for AmountSpec {
             Some(code) if !proofline_format::is_currency(&code) => Err(AmountError::Currency(code)),
             currency => Ok(Self {
                 source,
+                lacks_units: currency.is_some() && written.minor_units.is_none(),
                 currency: currency.unwrap_or_default(),
             }),
         }
@@ -200,10 +217,6 @@ fn argument_paths<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<JsonP
 
 fn tool_call() -> v1::ActionVerb {
     v1::ActionVerb::ToolCall
-}
-
-fn one() -> u64 {
-    1
 }
 
 /// Tags a call whose values at two JSON paths differ.

@@ -237,6 +237,7 @@ fn without_attempt(event: v1::Event) -> v1::Event {
         observed_unix_ns: 0,
         payloads: Vec::new(),
         filtered: None,
+        tool_maps_digest: Vec::new(),
         ..event
     }
 }

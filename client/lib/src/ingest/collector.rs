@@ -32,6 +32,7 @@ use bytes::Bytes;
 use proofline_proto::v1;
 
 pub(super) use self::rejected_outcomes::RejectedOutcomes;
+use super::tool_maps::ToolMapCache;
 use crate::{
     connection::{client::Client, fault::Fault, retry::CallError},
     ingest::{
@@ -129,6 +130,7 @@ pub struct Collector {
     privacy: Option<Privacy>,
     /// The filter that the caller applies itself.
     callers_privacy: Option<Privacy>,
+    tool_maps: ToolMapCache,
     content: Option<ContentQueue>,
     /// What the ledger said when it was last asked for events by id.
     deduplication: Option<DeduplicationScope>,
@@ -154,6 +156,7 @@ impl Collector {
         Ok(Self {
             privacy: Some(Privacy::new(&client, directory)),
             callers_privacy: None,
+            tool_maps: ToolMapCache::default(),
             content: None,
             deduplication: None,
             last_acknowledged: None,

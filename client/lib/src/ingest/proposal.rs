@@ -45,6 +45,9 @@ pub enum ProposeError {
          over and the outcome is UNKNOWN"
     )]
     NotAllowed,
+    /// The tool maps cannot be read, or cannot read the arguments. Nothing was sent.
+    #[error("{0}")]
+    Unreadable(String),
     /// The ledger refused the batch, or could not be reached, or the journal failed.
     #[error(transparent)]
     Append(#[from] AppendError),
@@ -65,7 +68,9 @@ impl ProposeError {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::NoLaneFree(_) | Self::Late(_) => true,
-            Self::NotAnIntent | Self::NoRandomness(_) | Self::NotAllowed => false,
+            Self::NotAnIntent | Self::NoRandomness(_) | Self::NotAllowed | Self::Unreadable(_) => {
+                false
+            }
             Self::Append(error) => error.is_retryable(),
         }
     }
@@ -75,7 +80,7 @@ impl ProposeError {
 /// event.
 #[derive(Clone, Debug)]
 pub struct Proposal {
-    event: v1::Event,
+    pub(crate) event: v1::Event,
     /// The arguments as the caller gave them, until the privacy filter has bound them.
     exact_arguments: Option<ExactArguments>,
     pub(crate) arguments: Option<Content>,
@@ -83,6 +88,8 @@ pub struct Proposal {
     pub(crate) caller: String,
     /// Whether the privacy filter is still to see more than the names of the session.
     needs_filter: bool,
+    /// Whether the tool maps in force are to read it.
+    pub(crate) needs_maps: bool,
     pub(crate) within: Duration,
     pub(crate) approval_timeout: Duration,
     pub(crate) outcome_timeout: Duration,
@@ -118,6 +125,7 @@ impl Proposal {
             storage: ArgumentStorage::Always,
             caller: String::new(),
             needs_filter: true,
+            needs_maps: true,
             within: DEFAULT_TIMEOUT,
             approval_timeout: Duration::ZERO,
             outcome_timeout: Duration::ZERO,
@@ -154,7 +162,7 @@ impl Proposal {
         })
     }
 
-    /// For a caller that has applied [`Privacy::filter`] and [`ContentPolicy::bind_arguments`]
+    /// For a caller that has applied the [`Privacy`] filter and [`ContentPolicy::bind_arguments`]
     /// itself, and passes what the latter returned.
     #[must_use]
     pub fn filtered(self, arguments: Option<Content>) -> Self {
@@ -162,6 +170,18 @@ impl Proposal {
             exact_arguments: None,
             arguments,
             needs_filter: false,
+            needs_maps: false,
+            ..self
+        }
+    }
+
+    /// Sends the intent as it is stated. From apply version 7 the activated tool maps read a
+    /// proposal and its arguments otherwise, and an allowed call that they cannot read is denied.
+    /// The ledger takes this only from an exempt collector, or with the event's `tool_maps_digest`.
+    #[must_use]
+    pub fn without_tool_maps(self) -> Self {
+        Self {
+            needs_maps: false,
             ..self
         }
     }
@@ -205,13 +225,12 @@ impl Proposal {
 
     /// Applies the privacy filter, within the proposal's timeout.
     pub(crate) async fn filter(
-        &self,
+        mut self,
         privacy: Option<&Privacy>,
         collector_id: &str,
     ) -> Result<Self, ProposeError> {
-        let mut filtered = self.clone();
         let Some(privacy) = privacy else {
-            return Ok(filtered);
+            return Ok(self);
         };
         let keys = privacy.prepare_keys(collector_id, &self.event.tenant_id);
         tokio::time::timeout(self.within, keys)
@@ -220,24 +239,25 @@ impl Proposal {
             .map_err(AppendError::from)?;
 
         if self.needs_filter {
-            privacy
-                .filter(&mut filtered.event)
-                .map_err(AppendError::from)?;
+            privacy.filter(&mut self.event).map_err(AppendError::from)?;
         }
-        if let Some(ExactArguments(text)) = filtered.exact_arguments.take() {
-            filtered.arguments = Some(
-                ContentPolicy::new(privacy.clone()).bind_arguments(&mut filtered.event, &text)?,
-            );
+        if let Some(ExactArguments(text)) = self.exact_arguments.take() {
+            self.arguments =
+                Some(ContentPolicy::new(privacy.clone()).bind_arguments(&mut self.event, &text)?);
         }
         let naming = tokio::time::timeout(
             self.within,
-            privacy.filter_names(collector_id, &mut filtered.event),
+            privacy.filter_names(collector_id, &mut self.event),
         );
         Box::pin(naming)
             .await
             .map_err(|_| ProposeError::Late(self.within))?
             .map_err(AppendError::from)?;
-        Ok(filtered)
+        Ok(self)
+    }
+
+    pub(crate) fn exact_arguments(&self) -> Option<&str> {
+        self.exact_arguments.as_ref().map(|exact| exact.0.as_str())
     }
 
     pub(crate) fn event_bytes(&self) -> usize {

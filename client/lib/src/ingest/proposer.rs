@@ -33,6 +33,7 @@ use crate::{
         journal::{JournalError, Submission},
         lane::{LANES, LaneSigner},
         proposal::{Proposal, ProposalDecision, ProposalResult, ProposeError},
+        tool_maps::ToolMapCache,
     },
     privacy::Privacy,
 };
@@ -56,6 +57,7 @@ struct LanePool {
     client: Client,
     collector_id: String,
     privacy: Option<Privacy>,
+    tool_maps: ToolMapCache,
     /// Whether the lanes have a content queue, which then uploads the arguments for approvers.
     has_content_queue: bool,
     lanes: Lanes,
@@ -199,6 +201,7 @@ impl Proposer {
             client,
             collector_id: signer.name().collector_id.clone(),
             privacy,
+            tool_maps: ToolMapCache::default(),
             has_content_queue,
             backlogs: taken.deliver_backlogs(),
             lanes: taken,
@@ -234,18 +237,32 @@ impl Proposer {
         let mut until = Instant::now() + proposal.within;
         let mut backoff = BACKOFF;
 
-        let filtered = proposal
-            .filter(pool.privacy.as_ref(), &pool.collector_id)
-            .await?;
-        let proposal = &Arc::new(filtered);
+        let mut read = pool.prepare(proposal, until).await?;
 
         loop {
             let verdict = pool
                 .lanes
-                .request_verdict(Arc::clone(proposal), outcomes, until)
+                .request_verdict(Arc::clone(&read), outcomes, until)
                 .await?;
+            if pool.tool_maps.is_stale(&read, &verdict).await {
+                read = pool.prepare(proposal, until).await?;
+                continue;
+            }
+
+            let proposal = &read;
             let ProposalResult::ApprovalNeeded(decision) = &verdict else {
-                return Ok(verdict.map(|permit| permit.handed_to_caller(proposal)));
+                return Ok(
+                    match verdict.map(|permit| permit.handed_to_caller(proposal)) {
+                        ProposalResult::Allowed(permit)
+                            if let Some(refusal) = proposal.refusal(permit.decided()) =>
+                        {
+                            let decided = permit.decided().clone();
+                            permit.report_in_background(refusal);
+                            ProposalResult::Denied(decided)
+                        }
+                        verdict => verdict,
+                    },
+                );
             };
 
             let should_retry = pool
@@ -331,6 +348,21 @@ impl Proposer {
 }
 
 impl LanePool {
+    /// Applies the tool maps, and then the privacy filter: the maps need the real arguments.
+    async fn prepare(
+        &self,
+        proposal: &Proposal,
+        until: Instant,
+    ) -> Result<Arc<Proposal>, ProposeError> {
+        let read = self
+            .tool_maps
+            .read(proposal, &self.client, &self.collector_id, until);
+        let filtered = read
+            .await?
+            .filter(self.privacy.as_ref(), &self.collector_id);
+        Ok(Arc::new(filtered.await?))
+    }
+
     /// Uploads the call's arguments for the approver, and waits for the decision. Returns whether
     /// to propose again.
     async fn wait_for_approval(

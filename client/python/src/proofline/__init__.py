@@ -7,6 +7,7 @@ from ._core import Guard
 from ._guard import guarded
 from ._relay import Permit, Relay, ask, flush, lost, record
 from ._session import session, using_prompt
+from ._unguarded import Unguarded
 
 __all__ = [
     "Answer",
@@ -19,6 +20,7 @@ __all__ = [
     "Permit",
     "Relay",
     "SignInNeeded",
+    "Unguarded",
     "access_token",
     "ask",
     "carry",

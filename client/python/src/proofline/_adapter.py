@@ -11,12 +11,13 @@ from typing import Any
 from ._answer import NoAnswer
 from ._authorization import Request, send_backlog
 from ._call import AllowedCall, Call, Placement, current_call, enclosing_call
-from ._context import Context, parse_id, parse_members
+from ._context import Context, Id, parse_id, parse_members
 from ._encoding import Encoding
 from ._limits import InputError
 from ._relay import Permit, Relay, shared
 from ._session import current, is_open, resolve, with_default_prompt
 from ._team import Team
+from ._unguarded import check_listed, gap_event
 
 
 @dataclass(frozen=True)
@@ -40,6 +41,7 @@ class Authorizer:
     timeout_s: float = 3
     relay: Relay | None = None
     encoding: Encoding = field(default_factory=Encoding)
+    unguarded: frozenset[str] = frozenset()
     # It serves a sub-agent that has no guard of its own.
     is_inherited: bool = False
 
@@ -54,9 +56,11 @@ class Authorizer:
             self.wait_s,
             self.timeout_s,
             encoding=self.encoding,
+            alias=call.alias,
         )
 
         context = placement.session
+        self._record_gap(placement)
         try:
             return relay._authorize(context, request), placement
         except NoAnswer as refused:
@@ -73,6 +77,28 @@ class Authorizer:
         permit = relay._authorize(context, request)
         Team.of(relay, placement.conversation.id).bound_elsewhere.add(context.id)
         return permit, replace(placement, session=context)
+
+    def admit_unguarded(
+        self, name: str, kind: str, conversation: Id | None = None
+    ) -> None:
+        """Raise `Unguarded` unless the name is listed, and record the gap.
+
+        If only a tool call tells the session, the first one records it.
+        """
+        check_listed(name, kind, self.unguarded)
+
+        needs_call = any(map(callable, (self.session, self.subject, self.prompt)))
+        if not needs_call and (conversation or self.knows_session()):
+            self._record_gap(self._place(Call("", None, None, conversation)))
+
+    def _record_gap(self, placement: Placement) -> None:
+        relay, context = self.relay or shared(), placement.session
+        if self.unguarded and not self.is_inherited:
+            recorded = Team.of(relay, placement.conversation.id).gaps
+            if self.unguarded not in recorded:
+                recorded.add(self.unguarded)
+                body = {**context.members_after_opening(), **gap_event(self.unguarded)}
+                relay._record_event(context, body)
 
     def knows_session(self) -> bool:
         """Return whether the session and the person are known without a tool call."""

@@ -16,6 +16,8 @@ import uuid
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+from ._json import encodable
+
 # Names the arguments that are defaults. A relay judges them like any other, and only
 # the mock reads this header.
 DEFAULTS_HEADER = "Proofline-Defaults"
@@ -169,6 +171,40 @@ def with_schema_defaults(arguments: Any, properties: Mapping[str, Any]) -> Any:
     return Arguments(
         arguments, {name: schema.get("default") for name, schema in schemas.items()}
     )
+
+
+def as_received(
+    sent: Any, received: Mapping[str, Any], properties: Mapping[str, Any]
+) -> Any:
+    """Return a model's arguments as validation and hooks have left them.
+
+    A value that is the same keeps the model's spelling, which telemetry reports too.
+    """
+    expected = with_schema_defaults(sent, properties)
+    if not isinstance(expected, Arguments):
+        return received
+
+    values = {}
+    for name, value in received.items():
+        if name not in expected and value is None:
+            continue
+        if name not in expected or not _is_same(value, expected[name]):
+            values[name] = value
+        elif name in sent:
+            values[name] = sent[name]
+
+    # A parameter that has an alias is sent under that.
+    has_aliases = not values.keys() <= properties.keys() | sent.keys()
+    return with_schema_defaults(
+        {**sent, **values} if has_aliases else values, properties
+    )
+
+
+def _is_same(one: Any, other: Any) -> bool:
+    try:
+        return bool(encodable(one) == encodable(other))
+    except (TypeError, ValueError, RecursionError):
+        return False
 
 
 def _has_state(default: Any) -> bool:

@@ -51,6 +51,7 @@ class Request:
     timeout_s: float
     id: str | None = None
     encoding: Encoding = field(default_factory=Encoding)
+    alias: str | None = None
 
 
 class Authorization:
@@ -156,6 +157,7 @@ class Authorization:
             "id": self.id,
             **self._context.members(),
             "tool": request.tool,
+            "tool_alias": None if request.alias == request.tool else request.alias,
             **argument_members,
             "server": request.server,
             "call_id": request.call_id,

@@ -40,6 +40,8 @@ class Call:
     call_id: str | None = None
     server: str | None = None
     adapter: str | None = None
+    # The name that the model saw, if `tool` is a server's own name for it.
+    alias: str | None = None
     # Whether an unnamed agent within this call stays in the call's session.
     shares_session: bool = False
     # Whether the run can pause within this call, and resume without repeating another.

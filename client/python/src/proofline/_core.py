@@ -21,7 +21,8 @@ from ._answer import ApprovalNeeded, NotAllowed
 from ._call import AllowedCall, Call, active, current_call
 from ._context import Id
 from ._encoding import Encoders, Encoding
-from ._loop import authorized, reported, succeeded
+from ._generators import streamed
+from ._loop import authorized, in_thread, succeeded
 from ._relay import Relay
 from ._results import failed
 from ._session import is_in_plain_thread
@@ -60,13 +61,19 @@ class Guard:
         relay: Relay | None = None,
         exclude: Collection[str] = (),
         encode: Encoders | None = None,
+        unguarded: Collection[str] = (),
     ) -> None:
         """Configure the guard. A function receives the `context` of each call.
 
         `session` is by default the enclosing `proofline.session`, or else the call's
         `conversation`. With `name_agents` each call names its `agent`, which then has
-        the session `SESSION/NAME`. Other options are as for `ask`.
+        the session `SESSION/NAME`. `unguarded` names the hosted tools and remote agents
+        that may run without a verdict: the log records that gap, and any other raises
+        `Unguarded`. Other options are as for `ask`.
         """
+        if isinstance(unguarded, str):
+            raise TypeError("`unguarded` is a list of names")
+
         self._authorizer = Authorizer(
             session=session,
             subject=subject,
@@ -77,6 +84,7 @@ class Guard:
             timeout_s=timeout_s,
             relay=relay,
             encoding=Encoding.of(exclude, encode),
+            unguarded=frozenset(unguarded),
         )
 
     def call(  # noqa: PLR0913 - all after the handler optional
@@ -93,9 +101,9 @@ class Guard:
     ) -> Result | Any:
         """Return the result of `handler()`, or the text of the refusal.
 
-        `arguments` are those that the model sent. `on_refusal` turns the refusal into
-        what the framework expects instead of a text. An exception of the handler is
-        reported, and raised again.
+        `arguments` are those that the handler runs with. `on_refusal` turns the refusal
+        into what the framework expects instead of a text. An exception of the handler
+        is reported, and raised again. A generator stays within the call until it ends.
         """
         _check(tool, handler)
         if inspect.iscoroutinefunction(handler):
@@ -140,6 +148,8 @@ class Guard:
             allowed.permit.report(**translation.on_error(error))
             raise
 
+        if stream := streamed(allowed, result):
+            return stream
         allowed.permit.report(**translation.on_result(result))
         return result
 
@@ -161,18 +171,18 @@ async def run_allowed(
     allowed: AllowedCall, handler: Callable[[], Any], translation: Translation
 ) -> Any:
     """Run a call that has its permit, and report its outcome."""
-
-    async def run() -> Any:
+    try:
         with allowed.running():
             result = handler()
-            return await result if inspect.isawaitable(result) else result
+            result = await result if inspect.isawaitable(result) else result
+    except BaseException as error:
+        await in_thread(allowed.permit.report, **translation.on_error(error))
+        raise
 
-    return await reported(
-        allowed.permit,
-        run(),
-        on_result=translation.on_result,
-        on_error=translation.on_error,
-    )
+    if stream := streamed(allowed, result):
+        return stream
+    await in_thread(allowed.permit.report, **translation.on_result(result))
+    return result
 
 
 def inherited(adapter: str) -> Guard | None:
@@ -218,9 +228,10 @@ def approval_request(call: Call, refused: ApprovalNeeded) -> dict[str, Any]:
     }
 
 
-def warn_unguarded(part: str) -> None:
-    """Say that a part of a run is out of an adapter's sight."""
-    _warn_once(f"{part} is out of the adapter's sight: it is not guarded or recorded")
+def server_name(session: Any) -> str | None:
+    """Return the name that the server of an MCP client's session gives itself."""
+    name = getattr(getattr(session, "server_info", None), "name", None)
+    return name if isinstance(name, str) and name else None
 
 
 @functools.lru_cache(maxsize=1024)

@@ -4,22 +4,32 @@ its result.
 
 from __future__ import annotations
 
+import functools
+import inspect
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
-from typing import Any
+from contextlib import AbstractContextManager
+from typing import Any, Union
 
 from ._access import running
+from ._call import AllowedCall
 from ._json import encodable_result
-from ._loop import authorized, in_thread
+from ._loop import in_thread
 from ._relay import Permit
 from ._results import failed
 
 ITEMS_MAX = 10_000
 
+_Allowed = Union[Permit, AllowedCall]
 
-class _Items:
+
+class Items:
+    """Collects what a generator yields, and makes the outcome of it."""
+
     def __init__(self) -> None:
         self._first: list[Any] = []
         self._count = 0
+        # Whether an item has decided the outcome, whatever follows.
+        self.is_final = False
 
     def add(self, item: Any) -> None:
         self._count += 1
@@ -38,24 +48,28 @@ class _Items:
 
 
 def reporting(
-    permit: Permit, generator: Generator[Any, Any, Any]
+    allowed: _Allowed, generator: Generator[Any, Any, Any]
 ) -> Generator[Any, Any, Any]:
-    """Return a generator that delegates to another, as `yield from` does."""
+    """Return a generator that delegates to another, as `yield from` does.
+
+    Each of its steps runs within the call.
+    """
+    permit = _permit_of(allowed)
 
     def delegate() -> Generator[Any, Any, Any]:
-        items = _Items()
+        items = Items()
         step: Callable[[Any], Any] = generator.send
         sent: Any = None
         try:
             yield
             while True:
-                with running(permit.answer):
+                with _running(allowed):
                     item = step(sent)
                 items.add(item)
                 try:
                     step, sent = generator.send, (yield item)
                 except GeneratorExit:
-                    with running(permit.answer):
+                    with _running(allowed):
                         generator.close()
                     raise
                 except BaseException as thrown:
@@ -74,25 +88,30 @@ def reporting(
 
 
 async def reporting_async(
-    ask: Callable[[], Permit], start: Callable[[], AsyncGenerator[Any, Any]]
+    ask: Callable[[], Awaitable[_Allowed]],
+    start: Callable[[], AsyncGenerator[Any, Any]],
+    collect: Callable[[], Items] = Items,
 ) -> AsyncGenerator[Any, Any]:
     """Like `reporting`, for an asynchronous generator.
 
     It requests the verdict when the first item is awaited, so as not to block the loop.
     """
-    permit, items = await authorized(ask), _Items()
+    allowed, items = await ask(), collect()
+    permit = _permit_of(allowed)
     try:
         generator = start()
         step: Callable[[Any], Awaitable[Any]] = generator.asend
         sent: Any = None
         while True:
-            with running(permit.answer):
+            with _running(allowed):
                 item = await step(sent)
             items.add(item)
+            if items.is_final:
+                await in_thread(permit.report, **items.outcome())
             try:
                 step, sent = generator.asend, (yield item)
             except GeneratorExit:
-                with running(permit.answer):
+                with _running(allowed):
                     await generator.aclose()
                 raise
             except BaseException as thrown:
@@ -102,3 +121,27 @@ async def reporting_async(
     except BaseException as error:
         await in_thread(permit.report, **items.outcome(error))
         raise
+
+
+def streamed(
+    allowed: _Allowed, result: Any, collect: Callable[[], Items] = Items
+) -> Any:
+    """Return a generator that stays within its call until it ends, or None."""
+    if inspect.isgenerator(result):
+        return reporting(allowed, result)
+    if inspect.isasyncgen(result):
+        ask = functools.partial(_given, allowed)
+        return reporting_async(ask, lambda: result, collect)
+    return None
+
+
+async def _given(allowed: _Allowed) -> _Allowed:
+    return allowed
+
+
+def _permit_of(allowed: _Allowed) -> Permit:
+    return allowed if isinstance(allowed, Permit) else allowed.permit
+
+
+def _running(allowed: _Allowed) -> AbstractContextManager[Any]:
+    return running(allowed.answer) if isinstance(allowed, Permit) else allowed.running()

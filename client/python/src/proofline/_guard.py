@@ -13,7 +13,7 @@ from ._call import enclosing_call
 from ._carry import carry
 from ._context import Id
 from ._encoding import Encoding
-from ._generators import reporting, reporting_async
+from ._generators import reporting_async, streamed
 from ._loop import authorized, reported
 from ._relay import Permit, Relay, shared
 from ._results import failed
@@ -95,7 +95,8 @@ def guarded(
             # The call belongs to the session that makes it, whoever iterates later.
             ask = prepare_request(args, kwargs)
             start = functools.partial(function, *args, **kwargs)
-            return reporting_async(ask if current() is None else carry(ask), start)
+            ask = ask if current() is None else carry(ask)
+            return reporting_async(functools.partial(authorized, ask), start)
 
         @functools.wraps(function)
         def synchronous(*args: Any, **kwargs: Any) -> Any:
@@ -108,10 +109,8 @@ def guarded(
                 raise
 
             # These results are lazy: the outcome is known only when they finish.
-            if inspect.isgenerator(result):
-                return reporting(permit, result)
-            if inspect.isasyncgen(result):
-                return reporting_async(lambda: permit, lambda: result)
+            if stream := streamed(permit, result):
+                return stream
             if inspect.iscoroutine(result):
                 return reported(permit, result)
 

@@ -68,22 +68,16 @@ def succeeded(result: Any) -> dict[str, Any]:
     return {"status": "succeeded", "result": result}
 
 
-async def reported(
-    permit: Permit,
-    call: Awaitable[Result],
-    *,
-    on_result: Callable[[Result], dict[str, Any]] = succeeded,
-    on_error: Callable[[BaseException], dict[str, Any]] = failed,
-) -> Result:
+async def reported(permit: Permit, call: Awaitable[Result]) -> Result:
     """Await an allowed call, and report its outcome."""
     try:
         with running(permit.answer):
             result = await call
     except BaseException as error:
-        await in_thread(permit.report, **on_error(error))
+        await in_thread(permit.report, **failed(error))
         raise
 
-    await in_thread(permit.report, **on_result(result))
+    await in_thread(permit.report, **succeeded(result))
     return result
 
 

@@ -41,6 +41,8 @@ class Team:
         # Whether the relay has the conversation's session, and for which agent.
         self.has_opened = False
         self.owner: str | None = None
+        # The lists of unguarded parts whose gap is recorded.
+        self.gaps: set[frozenset[str]] = set()
 
     @staticmethod
     def of(relay: Relay, conversation: str) -> Team:

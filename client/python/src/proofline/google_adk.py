@@ -13,10 +13,10 @@ import inspect
 from typing import Any
 
 from ._answer import ApprovalNeeded, NotAllowed
-from ._arguments import with_schema_defaults
+from ._arguments import as_received, with_schema_defaults
 from ._call import Call, enclosing_call
-from ._core import Guard, Translation, approval_request, inherited, warn_unguarded
-from ._loop import succeeded
+from ._core import Guard, Translation, approval_request, inherited, server_name
+from ._loop import in_thread, succeeded
 from ._results import parsed
 
 try:
@@ -49,7 +49,8 @@ class ProoflinePlugin(BasePlugin):
         self._guard = Guard(**options)
 
     async def before_run_callback(self, *, invocation_context: Any) -> None:
-        """Warn of the agents and the code that cannot be guarded."""
+        """Refuse the agents and the code that cannot be guarded, unless listed."""
+        session = invocation_context.session
         agents = [invocation_context.agent]
         for agent in agents:
             tools = getattr(agent, "tools", ())
@@ -59,18 +60,23 @@ class ProoflinePlugin(BasePlugin):
                     agents.append(other)
 
             if any(kind.__name__ == "RemoteA2aAgent" for kind in type(agent).__mro__):
-                warn_unguarded(f"the agent {agent.name!r}")
+                await self._admit(agent.name, "agent", session)
             if getattr(agent, "code_executor", None) is not None:
-                warn_unguarded(f"the code executor of {agent.name!r}")
+                await self._admit("code_executor", "tool", session)
 
     async def before_model_callback(
         self, *, callback_context: Any, llm_request: Any
     ) -> None:
-        """Warn of the tools that the model's provider runs."""
+        """Refuse the tools that the model's provider runs, unless they are listed."""
         for tool in llm_request.config.tools or ():
             for name, value in vars(tool).items():
                 if value is not None and name != "function_declarations":
-                    warn_unguarded(f"the tool {name!r}")
+                    await self._admit(name, "tool", callback_context.session)
+
+    async def _admit(self, name: str, kind: str, session: Any) -> None:
+        conversation = None if enclosing_call() else session.id
+        admit = self._guard._authorizer.admit_unguarded
+        await in_thread(admit, name, kind, conversation)
 
     async def before_tool_callback(
         self, *, tool: Any, tool_args: dict[str, Any], tool_context: Any
@@ -94,9 +100,12 @@ async def _run(
     guard: Guard, tool: Any, context: Any, handler: Any, *, pause: bool
 ) -> Any:
     arguments = handler.keywords["args"]
+    of_server = getattr(tool, "raw_mcp_tool", None)
     call = Call(
-        tool=tool.name,
-        arguments=with_schema_defaults(copy.deepcopy(arguments), _properties(tool)),
+        tool=(of_server or tool).name,
+        alias=tool.name,
+        server=of_server and _server(tool),
+        arguments=_arguments(tool, copy.deepcopy(arguments)),
         native=context,
         conversation=context.session.id,
         agent=context.agent_name,
@@ -123,6 +132,18 @@ async def _run(
     if pause and confirmation is not None and not confirmation.confirmed:
         return {"error": "The user did not confirm this call."}
     return await guard._arun(call, handler, Translation(on_refusal, on_result))
+
+
+def _server(tool: Any) -> str | None:
+    pooled = tool._mcp_session_manager._sessions.values()
+    return next(filter(None, (server_name(session) for session, *_ in pooled)), None)
+
+
+def _arguments(tool: Any, sent: dict[str, Any]) -> Any:
+    validate = getattr(tool, "_preprocess_args_with_validation", None)
+    if validate is None:
+        return with_schema_defaults(sent, _properties(tool))
+    return as_received(sent, validate(copy.deepcopy(sent))[0], _properties(tool))
 
 
 def _rejects(tool: Any, arguments: dict[str, Any]) -> bool:

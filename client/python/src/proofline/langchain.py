@@ -2,24 +2,28 @@
 
 from __future__ import annotations
 
+import contextlib
+import copy
 import functools
 import re
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextvars import ContextVar
 from dataclasses import replace
 from typing import Any
 
 from ._answer import ApprovalNeeded, NotAllowed
-from ._arguments import with_schema_defaults
+from ._arguments import as_received, with_schema_defaults
 from ._call import AllowedCall, Call, current_call, enclosing_call
-from ._core import Guard, Translation, approval_request, inherited, warn_unguarded
+from ._core import Guard, Translation, approval_request, inherited
 from ._encoding import Encoders
+from ._loop import in_thread
 from ._relay import Relay
 from ._results import failed, parsed, repeats, texts_of
 
 try:
     from langchain.agents.middleware import AgentMiddleware, ToolCallRequest
     from langchain_core.messages import ToolMessage
+    from langchain_core.runnables import ensure_config
     from langchain_core.tools import BaseTool
     from langgraph.errors import GraphBubbleUp, ParentCommand
     from langgraph.prebuilt import ToolNode
@@ -33,10 +37,13 @@ except ImportError as missing:
 _REMOTE_TASK = "start_async_task"
 # What the providers of models accept as the name of a tool.
 _TOOL_NAME = re.compile(r"[\w.:-]{1,128}", re.ASCII)
-# On the runtime of a call that names no possible tool: the middleware that did not ask
-# for it. Later middleware may still supply a tool.
-_DEFERRED = "_proofline_deferred"
+# On the runtime of a call: the middleware that it has passed.
+_MIDDLEWARE = "_proofline_middleware"
 
+# The same for later middleware that invokes a tool itself, with the call around both.
+_passed: ContextVar[tuple[Guard, AllowedCall | None] | None] = ContextVar(
+    "proofline_passed", default=None
+)
 # The call whose own tool has started. Any further tool within it is another call.
 _entered: ContextVar[AllowedCall | None] = ContextVar("proofline_entered", default=None)
 
@@ -50,9 +57,8 @@ class ProoflineMiddleware(AgentMiddleware):
     A refused call does not run: the model reads why. An agent or a tool that runs
     within a guarded tool is guarded too, in a session below its parent's.
 
-    Put it last in `middleware`: middleware after it could change a call that is
-    allowed, or run it again. For a graph of your own, give its `wrap_tool_call` and
-    `awrap_tool_call` to the `ToolNode`.
+    It asks each time that a tool is entered, after all other middleware. For a graph
+    of your own, give its `wrap_tool_call` and `awrap_tool_call` to the `ToolNode`.
     """
 
     def __init__(  # noqa: PLR0913 - all optional
@@ -69,6 +75,7 @@ class ProoflineMiddleware(AgentMiddleware):
         exclude: Collection[str] = (),
         encode: Encoders | None = None,
         pause: bool = False,
+        unguarded: Collection[str] = (),
     ) -> None:
         """Configure the middleware.
 
@@ -81,7 +88,7 @@ class ProoflineMiddleware(AgentMiddleware):
         that a tool's MCP server gives itself.
 
         With `pause`, a call that needs an approval interrupts the graph, which needs a
-        checkpointer. Other options are as for `ask`.
+        checkpointer. Other options are as for `proofline.Guard`.
         """
         super().__init__()
         self._pause = pause
@@ -96,16 +103,17 @@ class ProoflineMiddleware(AgentMiddleware):
             relay=relay,
             exclude=exclude,
             encode=encode,
+            unguarded=unguarded,
         )
 
     def wrap_tool_call(
         self, request: ToolCallRequest, handler: Callable[[ToolCallRequest], Any]
     ) -> Any:
         """Run a tool only if the ledger allows the call."""
-        if _is_mere_text(request):
-            setattr(request.runtime, _DEFERRED, self)
+        with self._passing(request):
+            if _may_run_in_middleware(request, handler):
+                return self._guard._run(*self._unregistered_step(request, handler))
             return handler(request)
-        return self._guard._run(*_node_step(request, handler, pause=self._pause))
 
     async def awrap_tool_call(
         self,
@@ -113,41 +121,73 @@ class ProoflineMiddleware(AgentMiddleware):
         handler: Callable[[ToolCallRequest], Awaitable[Any]],
     ) -> Any:
         """Run a tool only if the ledger allows the call."""
-        if _is_mere_text(request):
-            setattr(request.runtime, _DEFERRED, self)
+        with self._passing(request):
+            if _may_run_in_middleware(request, handler):
+                step = self._unregistered_step(request, handler)
+                return await self._guard._arun(*step)
             return await handler(request)
-        return await self._guard._arun(*_node_step(request, handler, pause=self._pause))
 
     def wrap_model_call(self, request: Any, handler: Callable[[Any], Any]) -> Any:
-        """Warn of the tools that cannot be guarded."""
-        _warn_of_remote(request.tools)
+        """Refuse the tools that cannot be guarded, unless they are listed."""
+        self._check_remote(request.tools)
         return handler(request)
 
     async def awrap_model_call(
         self, request: Any, handler: Callable[[Any], Awaitable[Any]]
     ) -> Any:
-        """Warn of the tools that cannot be guarded."""
-        _warn_of_remote(request.tools)
+        """Refuse the tools that cannot be guarded, unless they are listed."""
+        if any(_remote_names(request.tools)):
+            await in_thread(self._check_remote, request.tools)
         return await handler(request)
 
+    def _check_remote(self, tools: list[Any]) -> None:
+        for name in _remote_names(tools):
+            thread = ensure_config().get("configurable", {}).get("thread_id")
+            self._guard._authorizer.admit_unguarded(name, "tool", thread)
 
-def _warn_of_remote(tools: list[Any]) -> None:
+    @contextlib.contextmanager
+    def _passing(self, request: ToolCallRequest) -> Iterator[None]:
+        setattr(request.runtime, _MIDDLEWARE, self)
+        token = _passed.set((self._guard, current_call.get()))
+        try:
+            yield
+        finally:
+            _passed.reset(token)
+
+    def _unregistered_step(self, request: ToolCallRequest, handler: _Handler) -> _Step:
+        call, run, translation = _node_step(request, handler, pause=self._pause)
+        return replace(call, shares_session=True), run, translation
+
+
+def _remote_names(tools: list[Any]) -> Iterator[str]:
     for tool in tools:
         if isinstance(tool, dict):
-            name = tool.get("name") or tool.get("type") or ", ".join(tool)
-            warn_unguarded(f"the tool {name!r}")
+            # The agent's own code runs a function, through some middleware.
+            if tool.get("type") != "function":
+                yield tool.get("name") or tool.get("type") or ", ".join(tool)
         elif getattr(tool, "name", None) == _REMOTE_TASK:
-            warn_unguarded(f"a sub-agent that {_REMOTE_TASK!r} starts")
+            yield _REMOTE_TASK
 
 
-def _is_mere_text(request: ToolCallRequest) -> bool:
-    """Return whether a call's name must stay out of the log. Any other unregistered
-    name is asked for, because later middleware may run that call itself.
+def _may_run_in_middleware(request: ToolCallRequest, handler: _Handler) -> bool:
+    """Return whether later middleware may run a call for which no tool is entered.
+
+    Any other unregistered name is the model's invention, and stays out of the log.
     """
-    return request.tool is None and not _TOOL_NAME.fullmatch(request.tool_call["name"])
+    is_last = getattr(handler, "__qualname__", "").startswith("ToolNode.")
+    is_plausible = _TOOL_NAME.fullmatch(request.tool_call["name"])
+    return request.tool is None and not is_last and bool(is_plausible)
 
 
-def _node_step(request: ToolCallRequest, handler: _Handler, *, pause: bool) -> _Step:
+def _guard_of_passed() -> Guard | None:
+    """Return the guard of the middleware that this code runs behind, if any."""
+    guard, caller = _passed.get() or (None, None)
+    return guard if caller is current_call.get() else None
+
+
+def _node_step(
+    request: ToolCallRequest, handler: _Handler, given: Any = None, *, pause: bool
+) -> _Step:
     """Describe a call of a `ToolNode`. A sub-agent pauses if its parent can."""
     config, caller = request.runtime.config, enclosing_call()
     has_checkpointer = (
@@ -158,7 +198,8 @@ def _node_step(request: ToolCallRequest, handler: _Handler, *, pause: bool) -> _
 
     is_wanted = pause if caller is None else caller.call.can_pause
     can_pause = is_wanted and has_checkpointer and _is_alone_in_node(request)
-    return _step(request, handler, replace(_call(request, config), can_pause=can_pause))
+    call = replace(_call(request, config, given), can_pause=can_pause)
+    return _step(request, handler, call)
 
 
 def _step(request: ToolCallRequest, handler: _Handler, call: Call) -> _Step:
@@ -174,15 +215,11 @@ def _step(request: ToolCallRequest, handler: _Handler, call: Call) -> _Step:
     )
 
 
-def _call(request: ToolCallRequest, config: Any) -> Call:
-    # Only a model class applies its defaults here. A plain schema, as of an MCP
-    # server, merely claims them.
-    has_model = isinstance(getattr(request.tool, "args_schema", None), type)
+def _call(request: ToolCallRequest, config: Any, given: Any) -> Call:
+    """`given` is the tool's input with its injected arguments."""
     return Call(
         tool=request.tool.name if request.tool else request.tool_call["name"],
-        arguments=with_schema_defaults(
-            request.tool_call["args"], request.tool.args if has_model else {}
-        ),
+        arguments=_arguments(request, given),
         native=request,
         conversation=config.get("configurable", {}).get("thread_id"),
         agent=config.get("metadata", {}).get("lc_agent_name"),
@@ -190,6 +227,22 @@ def _call(request: ToolCallRequest, config: Any) -> Call:
         server=_mcp_server(request.tool),
         adapter=__name__,
     )
+
+
+def _arguments(request: ToolCallRequest, given: Any) -> Any:
+    # Only a model class validates, and applies its defaults. A plain schema, as of an
+    # MCP server, merely claims them.
+    tool, sent = request.tool, request.tool_call["args"]
+    if not isinstance(getattr(tool, "args_schema", None), type):
+        return with_schema_defaults(sent, {})
+
+    try:
+        values = tool._parse_input(copy.copy(given), request.tool_call["id"])
+        received = tool._filter_injected_args(values)
+    except Exception:
+        # The tool reports that itself.
+        return with_schema_defaults(sent, tool.args)
+    return as_received(sent, received, tool.args)
 
 
 def _is_alone_in_node(request: ToolCallRequest) -> bool:
@@ -296,7 +349,7 @@ def _on_error(error: BaseException) -> dict[str, Any]:
 
 
 def _follow_node(name: str, run: Callable[..., Any]) -> None:
-    """Guard the `ToolNode` of a sub-agent, within any middleware that it has."""
+    """Guard the point at which a `ToolNode` enters a tool, after all middleware."""
     execute = getattr(ToolNode, name)
 
     @functools.wraps(execute)
@@ -304,16 +357,26 @@ def _follow_node(name: str, run: Callable[..., Any]) -> None:
         def handler(request: ToolCallRequest) -> Any:
             return execute(node, request, *args, **kwargs)
 
-        # Its own middleware has asked already.
-        caller = current_call.get()
-        if caller and getattr(caller.call.native, "runtime", None) is request.runtime:
-            return handler(request)
-
-        own = getattr(request.runtime, _DEFERRED, None)
-        guard, pause = (own._guard, own._pause) if own else (inherited(__name__), False)
+        own = getattr(request.runtime, _MIDDLEWARE, None)
+        guard = own._guard if own else _guard_of_passed() or inherited(__name__)
         if guard is None or request.tool is None:
             return handler(request)
-        return run(guard, *_node_step(request, handler, pause=pause))
+
+        injected = node._inject_tool_args(
+            request.tool_call, request.runtime, request.tool
+        )
+        pause = bool(own and own._pause)
+        step = _node_step(request, handler, injected["args"], pause=pause)
+
+        # The middleware has asked for a name that later middleware gave its tool.
+        caller, call = enclosing_call(), step[0]
+        if (
+            caller is not None
+            and getattr(caller.call.native, "runtime", None) is request.runtime
+            and caller.claim(call.tool, call.arguments)
+        ):
+            return handler(request)
+        return run(guard, *step)
 
     setattr(ToolNode, name, follow)
 
@@ -331,10 +394,11 @@ def _direct_step(
     ):
         return None
 
-    guard = inherited(__name__)
+    guard = _guard_of_passed() or inherited(__name__)
     if guard is None:
         return None
 
+    given = tool_input
     if isinstance(tool_input, dict):
         tool_input = tool._filter_injected_args(tool_input)
     elif len(tool.args) == 1:
@@ -346,7 +410,7 @@ def _direct_step(
         runtime=None,
     )
 
-    call = _call(request, options.get("config") or {})
+    call = _call(request, ensure_config(options.get("config")), given)
     if caller is not None and caller.claim(call.tool, call.arguments):
         return None
     return guard, _step(request, handler, call)

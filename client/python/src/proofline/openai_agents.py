@@ -12,22 +12,23 @@ import copy
 import functools
 import inspect
 import json
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextvars import ContextVar
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from typing import Any, TypeVar
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, finalize
 
 from ._adapter import Authorizer
 from ._answer import ApprovalNeeded, NotAllowed
 from ._arguments import with_schema_defaults
 from ._call import AllowedCall, Call, enclosing_call
-from ._core import Guard, Translation, inherited, run_allowed, warn_unguarded
+from ._core import Guard, Translation, inherited, run_allowed
 from ._json import encodable
-from ._loop import authorized, succeeded
+from ._loop import authorized, in_thread, succeeded
 from ._relay import Relay
 from ._results import unwrapped
 from ._spans import mark_paused
+from ._unguarded import check_listed
 
 try:
     from agents import (
@@ -68,6 +69,13 @@ class _Verdict:
     answer: AllowedCall | NotAllowed | None
     has_started: bool = False
 
+    def is_for(self, context: Any) -> bool:
+        """A realtime session gives one call several contexts."""
+        names = ("tool_call_id", "tool_name", "tool_arguments")
+        return self.answer is not None and all(
+            getattr(context, name) == getattr(self.context, name) for name in names
+        )
+
     def cancel_unless_started(self, _: object) -> None:
         if isinstance(self.answer, AllowedCall) and not self.has_started:
             self.answer._cancel()
@@ -79,6 +87,8 @@ _verdict: ContextVar[_Verdict | None] = ContextVar("proofline_verdict", default=
 _starting: ContextVar[CallSpans | None] = ContextVar("proofline_spans", default=None)
 # The options of the hand-off functions that this module has installed.
 _installed: WeakKeyDictionary[Any, Authorizer] = WeakKeyDictionary()
+# The options that list each hosted tool as unguarded, by the tool's identity.
+_hosting: dict[int, Authorizer] = {}
 
 
 def guard_agent(  # noqa: PLR0913 - all but the agent optional
@@ -92,11 +102,13 @@ def guard_agent(  # noqa: PLR0913 - all but the agent optional
     timeout_s: float = 3,
     relay: Relay | None = None,
     pause: bool = False,
+    unguarded: Collection[str] = (),
 ) -> Agent:
     """Guard an agent, and those that it hands off to or uses as tools. Returns it.
 
     This covers the tools, MCP servers and hand-offs that they have now, and any agent
-    that runs within their tools. Tools that the model's provider runs are not guarded.
+    that runs within their tools. A tool that the model's provider runs cannot be
+    guarded, and raises `Unguarded` unless `unguarded` has its name.
 
     `session` is by default the enclosing `proofline.session`, or else the `group_id` of
     the run's configuration, or its trace. With `name_agents` each call names its agent:
@@ -122,6 +134,7 @@ def guard_agent(  # noqa: PLR0913 - all but the agent optional
         wait_s=wait_s,
         timeout_s=timeout_s,
         relay=relay,
+        unguarded=unguarded,
     )
     _Installer(guard, pause=pause).follow(agent)
     return agent
@@ -203,7 +216,9 @@ class _Installer:
                     f"{tool.name!r} of {agent.name!r} cannot be guarded: make it a "
                     "function tool"
                 )
-            warn_unguarded(f"the tool {tool.name!r} of {agent.name!r}")
+            check_listed(tool.name, "tool", self._authorizer.unguarded)
+            _hosting[id(tool)] = self._authorizer
+            finalize(tool, _hosting.pop, id(tool), None)
             return tool
         if _guardrail_of(tool):
             return tool
@@ -310,6 +325,8 @@ class _Guardrail:
     pause: bool
     is_observed: bool
     is_agent: bool
+    # A server's own name for each tool, by the name that the model sees.
+    own_names: dict[str, str] = field(default_factory=dict, compare=False)
 
     async def check(self, data: ToolInputGuardrailData) -> ToolGuardrailFunctionOutput:
         spans = _spans_of(data.context.tool_call_id) or CallSpans(data.context)
@@ -321,7 +338,7 @@ class _Guardrail:
             return ToolGuardrailFunctionOutput.allow()
 
         verdict = _verdict.get()
-        if verdict is None or verdict.context is not data.context:
+        if verdict is None or not verdict.is_for(data.context):
             verdict = await self._ask(data.context, data.agent)
         if not isinstance(verdict.answer, NotAllowed):
             return ToolGuardrailFunctionOutput.allow()
@@ -359,7 +376,8 @@ class _Guardrail:
 
     async def _ask(self, context: ToolContext[Any], agent: Any) -> _Verdict:
         call = Call(
-            tool=context.tool_name,
+            tool=self.own_names.get(context.tool_name, context.tool_name),
+            alias=context.tool_name,
             arguments=with_schema_defaults(
                 _parsed(context.tool_arguments or "{}"), self.properties
             ),
@@ -455,6 +473,14 @@ def _conversation(context: ToolContext[Any]) -> str | None:
     return None if trace is None or trace.trace_id == NO_TRACE else str(trace.trace_id)
 
 
+def _traced_conversation() -> str | None:
+    """Return a run's conversation before it has a call, if its trace tells."""
+    trace = get_current_trace()
+    if trace is None or trace.trace_id == NO_TRACE:
+        return None
+    return str(getattr(trace, "group_id", None) or trace.trace_id)
+
+
 def _reporting(
     run: Callable[..., Awaitable[Any]], on_result: Callable[[Any], dict[str, Any]]
 ) -> Callable[..., Awaitable[Any]]:
@@ -495,10 +521,17 @@ def _follow_tools() -> None:
 
     @functools.wraps(get_all_tools)
     async def follow(agent: Any, *args: Any, **kwargs: Any) -> list[Any]:
-        return [
-            _for_turn(tool, agent)
-            for tool in await get_all_tools(agent, *args, **kwargs)
-        ]
+        tools = await get_all_tools(agent, *args, **kwargs)
+        tools = [_for_turn(tool, agent) for tool in tools]
+
+        for tool in tools:
+            if not isinstance(tool, FunctionTool):
+                if authorizer := _hosting.get(id(tool)):
+                    admit = authorizer.admit_unguarded
+                    await in_thread(admit, tool.name, "tool", _traced_conversation())
+            elif tool._mcp_tool_binding and (guardrail := _guardrail_of(tool)):
+                guardrail.own_names[tool.name] = tool._mcp_tool_binding[1]
+        return tools
 
     # `needs_approval` is not given the call's context, which names the run's group. The
     # SDK creates it within the call's task and span.

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import functools
+import inspect
 import itertools
 from collections.abc import AsyncGenerator, Callable
 from typing import Any
 
 from ._answer import ApprovalNeeded, NotAllowed
-from ._arguments import with_schema_defaults
+from ._arguments import as_received, with_schema_defaults
 from ._call import Call, enclosing_call
-from ._core import Guard, approval_request, inherited, warn_unguarded
-from ._loop import authorized, in_thread
+from ._core import Guard, approval_request, inherited, server_name
+from ._generators import Items, streamed
+from ._loop import authorized
 from ._results import failed, parsed
 
 try:
@@ -28,7 +30,9 @@ except ImportError as missing:
 
 # The name of an agent that was given none.
 _UNNAMED = "Strands Agents"
-# On an agent that has the plugin: its middleware.
+# The module of the tool through which a model calls any tool of several MCP servers.
+_ROUTER = "strands.vended_tools.mcp_router"
+# On an agent that has the plugin: the function that runs a tool within the guard.
 _GUARDED = "_proofline_guarded"
 
 _Events = Callable[[Any], AsyncGenerator[Any, None]]
@@ -40,7 +44,7 @@ class ProoflinePlugin(Plugin):
     A refused call does not run: the model reads why. An agent that runs within a
     guarded tool is guarded too, in a session below its parent's.
 
-    Put it last in `plugins`: middleware after it could change a call that is allowed.
+    It asks each time that a tool is entered, after all middleware.
     """
 
     name = "proofline"
@@ -57,28 +61,44 @@ class ProoflinePlugin(Plugin):
         self._guard = Guard(**options)
 
     def init_agent(self, agent: Any) -> None:
-        """Guard an agent, and warn of the tools that its model's provider runs."""
+        """Guard an agent. Tools that its model's provider runs must be listed."""
+        config = agent.model.get_config()
+        config = config if isinstance(config, dict) else {}
+        hosted = [name for name in config if name.endswith("_tools") and config[name]]
+        for tool in (config.get("params") or {}).get("tools") or ():
+            members = tool if isinstance(tool, dict) else {}
+            hosted.append(members.get("name") or members.get("type") or "tools")
+        for name in hosted:
+            session = None if enclosing_call() else getattr(agent, "session_id", None)
+            self._guard._authorizer.admit_unguarded(name, "tool", session)
+
         run = functools.partial(_run, self._guard, pause=self._pause)
-        agent.add_middleware(ExecuteToolStage, run)
         setattr(agent, _GUARDED, run)
 
-        config = agent.model.get_config()
-        if isinstance(config, dict):
-            own = [value for name, value in config.items() if name.endswith("_tools")]
-            if any(own) or (config.get("params") or {}).get("tools"):
-                warn_unguarded(f"a tool in the model's configuration of {agent.name!r}")
+
+class _ToolEvents(Items):
+    """A tool is a stream of events, one of which has its result."""
+
+    _outcome: dict[str, Any] | None = None
+
+    def add(self, item: Any) -> None:
+        if isinstance(item, ToolResultEvent):
+            self._outcome, self.is_final = _outcome(item), True
+        elif isinstance(item, ToolInterruptEvent):
+            self._outcome = {"status": "cancelled"}
+
+    def outcome(self, error: BaseException | None = None) -> dict[str, Any]:
+        if isinstance(error, InterruptException):
+            return {"status": "cancelled"}
+        if isinstance(error, Exception):
+            return failed(error)
+        return self._outcome or {"status": "unknown"}
 
 
 async def _run(
-    guard: Guard, context: Any, next_fn: _Events, *, pause: bool
+    guard: Guard, context: Any, tool: AsyncGenerator[Any, None], *, pause: bool
 ) -> AsyncGenerator[Any, None]:
-    """A tool is a stream of events, so each of its steps runs within the call."""
-    if context.tool is None:
-        # No tool has this name, which is only the model's text.
-        async for event in next_fn(context):
-            yield event
-        return
-
+    """Return the events of a tool within its call, or those of its refusal."""
     is_nested = enclosing_call() is not None
     call = _call(context, is_nested=is_nested)
     try:
@@ -90,42 +110,27 @@ async def _run(
                 reason = approval_request(call, refused)
                 context.interrupt(f"proofline-{attempt}", reason=reason)
 
-        content = [{"text": str(refused)}]
-        yield ToolResultEvent(
-            {"toolUseId": call.call_id, "status": "error", "content": content}
-        )
-        return
+        return _refusal(call, refused)
 
-    outcome: dict[str, Any] = {"status": "unknown"}
-    try:
-        events = next_fn(context)
-        while True:
-            with allowed.running():
-                event = await events.__anext__()
-            if isinstance(event, ToolResultEvent):
-                await in_thread(allowed.permit.report, **_outcome(event))
-            elif isinstance(event, ToolInterruptEvent):
-                outcome = {"status": "cancelled"}
-            yield event
-    except StopAsyncIteration:
-        return
-    except Exception as error:
-        is_interrupt = isinstance(error, InterruptException)
-        outcome = {"status": "cancelled"} if is_interrupt else failed(error)
-        raise
-    finally:
-        if not allowed.has_ended:
-            await in_thread(allowed.permit.report, **outcome)
+    events: AsyncGenerator[Any, None] = streamed(allowed, tool, _ToolEvents)
+    return events
+
+
+async def _refusal(call: Call, refused: NotAllowed) -> AsyncGenerator[Any, None]:
+    content = [{"text": str(refused)}]
+    yield ToolResultEvent(
+        {"toolUseId": call.call_id, "status": "error", "content": content}
+    )
 
 
 def _call(context: Any, *, is_nested: bool) -> Call:
-    # Only a function applies its defaults. An MCP server merely claims its own.
     tool, use, agent = context.tool, context.tool_use, context.agent
-    is_function = isinstance(tool, DecoratedFunctionTool)
-    schema = tool.tool_spec["inputSchema"].get("json", {}) if is_function else {}
+    name, arguments, client = _target(tool, _arguments(tool, use["input"]), agent)
     return Call(
-        tool=tool.tool_name,
-        arguments=with_schema_defaults(use["input"], schema.get("properties", {})),
+        tool=name,
+        alias=tool.tool_name,
+        server=server_name(getattr(client, "_background_thread_session", None)),
+        arguments=arguments,
         native=context,
         # A sub-agent's session has a random id.
         conversation=None if is_nested else getattr(agent, "session_id", None),
@@ -135,10 +140,33 @@ def _call(context: Any, *, is_nested: bool) -> Call:
     )
 
 
-def _identity(context: Any) -> tuple[Any, Any]:
-    """Return the agent and the tool's name, of any framework's context."""
-    tool = getattr(context, "tool", None)
-    return getattr(context, "agent", None), getattr(tool, "tool_name", None)
+def _arguments(tool: Any, sent: Any) -> Any:
+    # Only a function validates, and applies its defaults. An MCP server merely claims
+    # its own.
+    if not isinstance(tool, DecoratedFunctionTool):
+        return with_schema_defaults(sent, {})
+
+    properties = tool.tool_spec["inputSchema"].get("json", {}).get("properties", {})
+    try:
+        return as_received(sent, tool._metadata.validate_input(sent), properties)
+    except ValueError:
+        # The tool reports that itself.
+        return with_schema_defaults(sent, properties)
+
+
+def _target(tool: Any, arguments: Any, agent: Any) -> tuple[str, Any, Any]:
+    """Return the name and the arguments with which a call arrives, and its MCP client."""
+    if hasattr(tool, "mcp_tool"):
+        return tool.mcp_tool.name, arguments, tool.mcp_client
+
+    function = getattr(tool, "_tool_func", None)
+    is_router = getattr(function, "__module__", "").startswith(_ROUTER)
+    if function and is_router and arguments.get("command") == "call_tool":
+        connections = inspect.getclosurevars(function).nonlocals["connections_map"]
+        client = connections.get(agent, {}).get(arguments.get("connection_id"))
+        if client is not None and arguments.get("tool_name"):
+            return arguments["tool_name"], arguments.get("arguments") or {}, client
+    return tool.tool_name, arguments, None
 
 
 def _outcome(event: Any) -> dict[str, Any]:
@@ -162,22 +190,22 @@ def _outcome(event: Any) -> dict[str, Any]:
 
 
 def _follow_agents() -> None:
-    """Guard each agent without the plugin that runs within a guarded call, and each
-    tool that middleware chooses after the plugin.
+    """Guard the point at which an agent enters a tool, if the agent has the plugin or
+    runs within a guarded call.
     """
     compose = MiddlewareRegistry.compose
 
     @functools.wraps(compose)
     def follow(registry: Any, stage: Any, terminal: _Events) -> Any:
         async def innermost(context: Any) -> AsyncGenerator[Any, None]:
-            run, caller = getattr(context.agent, _GUARDED, None), enclosing_call()
+            run = getattr(context.agent, _GUARDED, None)
             if run is None and (guard := inherited(__name__)):
                 run = functools.partial(_run, guard, pause=False)
-            elif caller and _identity(caller.call.native) == _identity(context):
-                run = None
 
-            tool = terminal(context)
-            events = run(context, lambda _: tool) if run else tool
+            # Without a tool, the name is only the model's text.
+            events = tool = terminal(context)
+            if run is not None and context.tool is not None:
+                events = await run(context, tool)
             try:
                 async for event in events:
                     yield event

@@ -44,7 +44,8 @@ def cluster(tmp_path_factory):
         for name, value in environment.items():
             patch.setenv(name, value)
         rules = Path(__file__).with_name("rules.cedar")
-        ledger.run("proofline", "rules", "activate", rules, "--reason", "tests")
+        options = ["--tools", rules.with_name("tools.toml"), "--reason", "tests"]
+        ledger.run("proofline", "rules", "activate", rules, *options)
         yield root
 
 

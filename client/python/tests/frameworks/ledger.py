@@ -10,6 +10,7 @@ import os
 import subprocess
 import time
 import uuid
+import zipfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -95,6 +96,14 @@ def _was_let_through(row):
 
 def _brief(row, conversation):
     return (row["session"].removeprefix(conversation), row["person"], row["tool"])
+
+
+def gaps(conversation, directory):
+    """Return the lines about a session in the table of gaps of an audit pack."""
+    pack = directory / "year.audit.zip"
+    run("proofline", "audit", "--period", time.strftime("%Y"), "--out", pack)
+    lines = zipfile.ZipFile(pack).read("tables/gaps.csv").decode().splitlines()
+    return [line for line in lines if conversation in line]
 
 
 def pending(conversation):

@@ -37,7 +37,6 @@ class Agent:
         self.framework = framework
         self.conversation = conversation
         self.store = str(store)
-        self.warnings = ""
 
     @property
     def sub_agent(self):
@@ -72,7 +71,6 @@ class Agent:
             command = [*program, json.dumps(request)]
             done = subprocess.run(command, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr
-        self.warnings = done.stderr
         return json.loads(done.stdout)
 
 
@@ -174,11 +172,26 @@ def test_undeclared_sub_agent_is_guarded_below_its_parent(agent, conversation, s
 
 
 @agents(NODE)
-def test_unguarded_sub_agent_is_named_at_its_start(agent, conversation):
-    agent.run([delegation()])
+@streamed_or_not
+def test_unguarded_sub_agent_runs_only_if_it_is_listed(agent, stream):
+    [refusal] = agent.run([delegation([DROP])], stream=stream)
 
-    assert 'tool "drop" does not come from `guardTools`' in agent.warnings
-    assert ledger.allowed(conversation) == [("", YOU, "delegate")]
+    assert "of a sub-agent does not come from `guardTools`" in refusal
+    assert script.ran() == ["delegate"]
+
+    listed = ["search", "drop", "refund", "meet"]
+    agent.run([delegation([DROP])], stream=stream, unguarded=listed)
+
+    assert script.ran() == ["delegate", "delegate", "drop"]
+
+
+@everywhere
+def test_list_of_unguarded_parts_is_a_gap_in_the_audit(agent, conversation, tmp_path):
+    agent.run([SEARCH], [SEARCH], unguarded=["web_search"])
+    assert len(ledger.allowed(conversation)) == 2
+
+    [gap] = ledger.gaps(conversation, tmp_path)
+    assert "unguarded: web_search" in gap
 
 
 @everywhere

@@ -396,40 +396,78 @@ def test_context_is_no_argument_and_a_failure_is_reported(relay, pay, by):
     assert (outcome["status"], outcome["error_type"]) == ("failed", "KeyError")
 
 
-def test_parts_that_an_adapter_cannot_see_are_named_at_the_start(conversation, caplog):
-    run_langchain([{"type": "web_search"}], conversation)
+def hosted_in_langchain(options):
+    middleware = [ProoflineMiddleware(**options)]
+    agent = create_agent(lc.Model(), [{"type": "web_search"}], middleware=middleware)
+    agent.invoke(lc.task(prompt()))
 
+
+def remote_in_deep_agent(options):
     remote = {"name": "far", "description": "Is far.", "graph_id": "far"}
-    middleware = [ProoflineMiddleware()]
+    middleware = [ProoflineMiddleware(**options)]
     deep = create_deep_agent(lc.Model(), middleware=middleware, subagents=[remote])
     asyncio.run(deep.ainvoke(lc.task(prompt())))
 
-    guard_agent(agents.Agent(name="hosted", tools=[agents.WebSearchTool()]))
 
+def hosted_in_openai(options):
+    tools = [agents.WebSearchTool()]
+    agent = agents.Agent(name="hosted", model=oa.Scripted(), tools=tools)
+    asyncio.run(agents.Runner.run(guard_agent(agent, **options), prompt()))
+
+
+def external_in_pydantic(options):
     external = pydantic_ai.ExternalToolset([pydantic_ai.ToolDefinition(name="locate")])
-    own = [ProoflineCapability(), NativeTool(pydantic_ai.CodeExecutionTool())]
-    typed = pydantic_ai.Agent(MODEL, toolsets=[external], capabilities=own)
-    asyncio.run(typed.run(prompt()))
+    own = [ProoflineCapability(**options)]
+    pydantic_ai.Agent(MODEL, toolsets=[external], capabilities=own).run_sync(prompt())
 
-    executor = UnsafeLocalCodeExecutor()
-    run_adk(LlmAgent(name="coder", model=adk.Model(), code_executor=executor), "own")
-    model = adk.Model(model="gemini-scripted")
-    run_adk(LlmAgent(name="finder", model=model, tools=[google_search]), "own")
 
+def hosted_in_pydantic(options):
+    own = [ProoflineCapability(**options), NativeTool(pydantic_ai.CodeExecutionTool())]
+    pydantic_ai.Agent(MODEL, capabilities=own).run_sync(prompt())
+
+
+def in_adk(options, **parts):
+    agent = LlmAgent(name="lead", model=adk.Model(model="gemini-scripted"), **parts)
+    runner = adk.runner_of(agent, [adk.ProoflinePlugin(**options)])
+    asyncio.run(adk.send(runner, "own", [adk.Part(text=prompt())]))
+
+
+def executor_in_adk(options):
+    in_adk(options, code_executor=UnsafeLocalCodeExecutor())
+
+
+def hosted_in_adk(options):
+    in_adk(options, tools=[google_search])
+
+
+def hosted_in_strands(options):
     class Searching(st.Scripted):
         def get_config(self):
             return {"params": {"tools": [{"type": "web_search"}]}}
 
-    strands.Agent(Searching(), name="s", plugins=[proofline_strands.ProoflinePlugin()])
+    strands.Agent(Searching(), plugins=[proofline_strands.ProoflinePlugin(**options)])
 
-    for part in (
-        "the tool 'web_search' is",
-        "'start_async_task'",
-        "the tool 'web_search' of 'hosted'",
-        "the tool 'locate'",
-        "the tool 'code_execution'",
-        "the tool 'google_search'",
-        "the code executor of 'coder'",
-        "configuration of 's'",
-    ):
-        assert part in caplog.text
+
+@pytest.mark.parametrize(
+    ("run", "name"),
+    [
+        (hosted_in_langchain, "web_search"),
+        (remote_in_deep_agent, "start_async_task"),
+        (hosted_in_openai, "web_search"),
+        (external_in_pydantic, "locate"),
+        (hosted_in_pydantic, "code_execution"),
+        (executor_in_adk, "code_executor"),
+        (hosted_in_adk, "google_search"),
+        (hosted_in_strands, "web_search"),
+    ],
+)
+def test_unguarded_part_must_be_listed_and_is_a_gap(relay, run, name):
+    options = {"session": "run", "relay": relay.client()}
+    with pytest.raises(RuntimeError, match=rf"unguarded=\['{name}'\]"):
+        run(options)
+
+    run({**options, "unguarded": [name]})
+
+    assert options["relay"].flush(script.TIMEOUT_S)
+    [gap] = [it["annotation"] for it in relay.events if "annotation" in it]
+    assert json.loads(gap["value"])["connector"] == f"unguarded: {name}"

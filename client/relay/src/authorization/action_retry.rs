@@ -47,9 +47,9 @@ impl Authorizer {
         self.requests.close(&request_id(caller, &id));
 
         match first_answer {
-            Some(first) if first.why == answer.why => {
+            // Other commits, or another reading by the maps, make another request.
+            Some(first) if first.why == answer.why && first.approval == answer.approval => {
                 answer.index = first.index;
-                answer.approval = first.approval;
                 answer.grant = first.grant;
                 answer.confirm = first.confirm;
             }

@@ -1,7 +1,7 @@
 //! Follows approval requests, and lets a retry use the approval that was granted for it.
 //!
 //! An approval binds one exact intent. A retry that the tool maps read differently now would not
-//! match it, so it gets the approved intent back.
+//! match it, so below apply version 7 it gets the approved intent back.
 
 use std::{sync::Arc, time::Duration};
 
@@ -79,9 +79,11 @@ impl ApprovalTracker {
         call: &ClassifiedCall,
         intent: &mut Intent,
     ) -> Result<(), ApiError> {
-        self.legacy.restore_intent(request, call, intent)?;
-        if let Some(approved) = self.approved_under_other_maps(request, call).await? {
-            restore_intent(&mut intent.event, approved);
+        if !call.maps.is_enforced() {
+            self.legacy.restore_intent(request, call, intent)?;
+            if let Some(approved) = self.approved_under_other_maps(request, call).await? {
+                restore_intent(&mut intent.event, approved);
+            }
         }
 
         // Nobody can approve arguments that they cannot see.

@@ -166,6 +166,7 @@ fn follow_up_event(base: &v1::Event, body: Option<Body>) -> v1::Event {
         provenance: None,
         collector_memory: None,
         token_request: None,
+        tool_maps_digest: Vec::new(),
         request: None,
         body,
         ..base.clone()

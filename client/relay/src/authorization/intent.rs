@@ -148,6 +148,13 @@ impl IntentBuilder {
         let maps = self.policy.maps.for_caller(caller)?;
         maps.check()?;
 
+        let alias = body.tool_alias.clone().filter(|alias| *alias != body.tool);
+        let alias = alias.as_deref();
+        let rules = match alias {
+            Some(_) => self.policy.rules.latest(request.deadline).await?,
+            None => None,
+        };
+
         // The session's context fills in what the request leaves out.
         let mut update = self.sessions.update(caller.name());
         let mut session = update.bind(caller, &body.claim())?;
@@ -177,6 +184,12 @@ impl IntentBuilder {
             .await;
         if caller.hook_map().is_some() {
             classifier = classifier.holding_unmapped();
+        }
+        if let Some(alias) = alias {
+            let rule = rules
+                .as_ref()
+                .and_then(|set| set.rule_for_alias(alias, &body.tool));
+            classifier = classifier.with_alias(&call, alias, rule);
         }
         let reading = classifier.with_hints(hints.as_ref()).read(&call);
 
@@ -236,6 +249,7 @@ impl IntentBuilder {
         event.self_test = request.body.is_self_test && Feature::SelfTests.is_in(version);
 
         call.maps.name_in(&mut event);
+        event.tool_maps_digest.clone_from(&call.maps.digest);
 
         // Coding agents choose their own ids, and some use one for many calls.
         if !request.body.is_self_test {

@@ -62,6 +62,19 @@ impl PendingRequest {
         )
     }
 
+    /// Returns whether this retry is proposed in place of the request that was held.
+    pub(super) fn replaces(&self, held: &Self) -> bool {
+        let commits = |request: &Self| match &request.event.body {
+            Some(v1::event::Body::ActionIntent(intent)) => {
+                Vec::from_iter(intent.commits().map(str::to_owned))
+            }
+            _ => Vec::new(),
+        };
+        self.event.body == held.event.body
+            || self.event.tool_maps_digest != held.event.tool_maps_digest
+            || commits(self) != commits(held)
+    }
+
     pub(super) fn session_id(&self) -> &str {
         session_id(&self.event)
     }

@@ -156,10 +156,11 @@ impl VerdictResolver {
                     return state.answer();
                 }
 
-                // The tool map may have changed since, and the approval is for the stored intent.
+                // The approval is for the stored intent. But the ledger takes none that stale maps
+                // have read, and a push must not send other commits.
                 let stored = PendingRequest::of(record, arguments.clone());
                 match attempt {
-                    Attempt::Request(retry) if retry.event.body == stored.event.body => *retry,
+                    Attempt::Request(retry) if retry.replaces(&stored) => *retry,
                     _ => stored,
                 }
             }
@@ -238,6 +239,13 @@ impl VerdictResolver {
                 self.adopt(pending, &logged.ok_or_else(RequestState::no_verdict_yet)?)
                     .await
             }
+            Ok(ProposalResult::Rejected(it))
+                if it.receipt.rejection() == v1::RejectionReason::StaleToolMaps =>
+            {
+                let stale = &pending.event.tool_maps_digest;
+                self.policy.maps.replace(stale, deadline).await?;
+                Err(ApiError::rejected(it.index, &it.receipt))
+            }
             Ok(verdict) => self.apply_verdict(pending, verdict).await,
             Err(error) => self.without_verdict(pending, error).await,
         }
@@ -270,6 +278,7 @@ impl VerdictResolver {
         // An approval binds the intent as the other relay read it.
         let event = v1::Event {
             body: record.intent.body,
+            tool_maps_digest: record.intent.tool_maps_digest,
             ..pending.event
         };
         self.apply_verdict(

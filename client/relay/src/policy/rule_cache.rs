@@ -1,5 +1,5 @@
 //! The rules in force, as a node last reported them. The relay never evaluates them: it only reads
-//! their annotations.
+//! their annotations, and the names in them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +7,12 @@ use anyhow::{Result, anyhow};
 use proofline_client::Client;
 use proofline_ledger::RuleSet;
 use proofline_proto::v1;
-use tokio::sync::Mutex;
+use tokio::{
+    sync::Mutex,
+    time::{Instant, timeout_at},
+};
+
+use crate::protocol::response::ApiError;
 
 /// How long the response to a stopped call waits for the descriptions.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -39,17 +44,40 @@ impl RuleCache {
     /// Returns the rules in force; `None` if there are none, or if no node says in time which they
     /// are.
     pub(crate) async fn current(self: &Arc<Self>) -> Option<Arc<RuleSet>> {
-        // In a task of its own, so that a large set is still parsed for the next call.
-        let cache = Arc::clone(self);
-        let fetch = tokio::spawn(async move { cache.fetch().await });
-        let fetched = tokio::time::timeout(FETCH_TIMEOUT, fetch)
+        self.fetch_by(Instant::now() + FETCH_TIMEOUT)
             .await
-            .ok()?
-            .ok()?;
-
-        fetched
             .inspect_err(|error| tracing::warn!("a stopped call is not explained: {error:#}"))
             .ok()?
+    }
+
+    /// Returns the rules in force, or those that a node last reported if none answers.
+    pub(crate) async fn latest(
+        self: &Arc<Self>,
+        deadline: Instant,
+    ) -> Result<Option<Arc<RuleSet>>, ApiError> {
+        let known = self
+            .cached
+            .lock()
+            .await
+            .as_ref()
+            .map(|it| Arc::clone(&it.set));
+        let until = match known {
+            Some(_) => deadline.min(Instant::now() + FETCH_TIMEOUT),
+            None => deadline,
+        };
+        self.fetch_by(until).await.or_else(|error| {
+            let message =
+                format!("the relay has not read the rules ({error:#}): do not run the call");
+            known
+                .map(Some)
+                .ok_or_else(|| ApiError::unreachable(message))
+        })
+    }
+
+    async fn fetch_by(self: &Arc<Self>, deadline: Instant) -> Result<Option<Arc<RuleSet>>> {
+        // In a task of its own, so that a large set is still parsed for the next call.
+        let cache = Arc::clone(self);
+        timeout_at(deadline, tokio::spawn(async move { cache.fetch().await })).await??
     }
 
     async fn fetch(&self) -> Result<Option<Arc<RuleSet>>> {

@@ -1,5 +1,5 @@
 //! A tenant's tool maps: those that its configuration names, each from the log, from this release,
-//! or from a file. With `activated_tool_maps`, all others of the log too.
+//! or from a file. From apply version 7, or with `activated_tool_maps`, all others of the log too.
 //!
 //! Invariant: a map from the log is used only after its activation was proven under the trust
 //! policy, and is on disk by then.
@@ -24,8 +24,8 @@ use proofline_proto::{feature::Feature, v1};
 use proofline_tools::{MapChoice, MapSelection};
 use prost::Message;
 use tokio::{
-    sync::watch,
-    time::{Instant, timeout_at},
+    sync::{Notify, watch},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
 use self::selection::{MapScope, Selection};
@@ -36,6 +36,9 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// How often a node is asked while a proposal waits for newer maps, and for how long at once.
+const STALE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const STALE_WAIT: Duration = Duration::from_secs(3);
 const CACHE_KEY: &str = "tool-maps";
 
 /// The maps in use at one time.
@@ -80,7 +83,9 @@ pub(crate) struct ToolMaps {
     store: Arc<RelayStore>,
     /// Whether a node has answered since the start.
     is_refreshed: watch::Sender<bool>,
-    /// False while all activated maps apply, and neither the cache nor a node has said which they are.
+    /// Has the follower ask a node at once.
+    refresh_wanted: Notify,
+    /// False until the cache or a node has said which maps apply.
     is_known: watch::Sender<bool>,
     /// Why the latest activation that a node has sent is not in use.
     adoption_error: Mutex<Option<String>>,
@@ -96,7 +101,9 @@ impl ToolMaps {
         )?;
         let active = selection.select(&LoggedMaps::cached(store)?)?;
         let activated = MapChoice::unchosen(&[], LoggedMaps::cached(store)?.bundle.as_ref());
-        let is_known = selection.scope == MapScope::Configured || active.activated_index > 0;
+        let needs_no_activation = selection.scope == MapScope::Configured || active.is_enforced();
+        let is_known =
+            (active.apply_version > 0 && needs_no_activation) || active.activated_index > 0;
 
         Ok(Arc::new(Self {
             selection: Mutex::new(selection),
@@ -105,6 +112,7 @@ impl ToolMaps {
             active: RwLock::new(Arc::new(active)),
             store: Arc::clone(store),
             is_refreshed: watch::Sender::new(false),
+            refresh_wanted: Notify::new(),
             is_known: watch::Sender::new(is_known),
             adoption_error: Mutex::default(),
         }))
@@ -139,6 +147,26 @@ impl ToolMaps {
         }
     }
 
+    /// Waits for other maps than those with a digest that the ledger has rejected.
+    pub(crate) async fn replace(&self, stale: &[u8], deadline: Instant) -> Result<(), ApiError> {
+        let seen = self.active();
+        let until = deadline.min(Instant::now() + STALE_WAIT);
+        while seen.digest == stale && Arc::ptr_eq(&seen, &self.active()) && Instant::now() < until {
+            self.refresh_wanted.notify_one();
+            sleep(STALE_POLL_INTERVAL).await;
+        }
+
+        // The ledger is there, so this must not end as an outage, in which some calls may run.
+        let cause = match self.outdated_warning() {
+            Some(warning) if self.active().digest == stale => warning,
+            _ if Instant::now() >= deadline => "the tool maps have just changed".to_owned(),
+            _ => return Ok(()),
+        };
+        Err(ApiError::unreachable(format!(
+            "{cause}: do not run the call"
+        )))
+    }
+
     /// Returns whether the log is known to be below apply version 3.
     pub(crate) fn needs_upgrade(&self) -> bool {
         let version = self.active().apply_version;
@@ -165,7 +193,7 @@ impl ToolMaps {
                 error.is_empty() && !std::mem::replace(is_refreshed, true)
             });
             last_error = error;
-            tokio::time::sleep(POLL_INTERVAL).await;
+            drop(timeout(POLL_INTERVAL, self.refresh_wanted.notified()).await);
         }
     }
 
@@ -175,14 +203,22 @@ impl ToolMaps {
         client: &Client,
         collector_id: &str,
     ) -> Result<()> {
-        let has_maps = !self.selection().is_empty();
-        let known_index = if has_maps {
-            self.active().activated_index
-        } else {
-            self.skipped_index.load(Ordering::Relaxed)
-        };
-        let Some(response) = client.active_rules(collector_id, known_index).await? else {
-            return Ok(());
+        let mut has_maps = !self.selection().is_empty() || self.active().is_enforced();
+        let (response, known_index) = loop {
+            let known_index = if has_maps {
+                self.active().activated_index
+            } else {
+                self.skipped_index.load(Ordering::Relaxed)
+            };
+            let Some(response) = client.active_rules(collector_id, known_index).await? else {
+                return Ok(());
+            };
+
+            // From the upgrade on, an activation that was skipped applies too.
+            if has_maps || !Feature::MapsInForce.is_in(response.apply_version) {
+                break (response, known_index);
+            }
+            has_maps = true;
         };
 
         let adopted = self
@@ -258,6 +294,9 @@ impl ToolMaps {
         if next.sources != active.sources {
             tracing::info!(tenant = config.id, "tool maps: {}", next.sources.join(", "));
         }
+        if let Some(warning) = next.overruled_warning() {
+            tracing::warn!(tenant = config.id, "{warning}");
+        }
         tokio::task::block_in_place(|| self.reselect())
     }
 }
@@ -270,6 +309,7 @@ pub(crate) fn local_warnings(config: &TenantConfig) -> Result<Vec<String>> {
         warnings.extend(
             map.warnings()
                 .iter()
+                .chain(&map.missing_units())
                 .map(|warning| format!("{name}: {warning}")),
         );
 
@@ -308,7 +348,12 @@ impl ActiveMaps {
             MapScope::Activated => MapChoice::with_activated(configured, logged.bundle.as_ref()),
         };
 
-        let mut selection = MapSelection::new(&choices, logged.bundle.as_ref(), activated_index)?;
+        let mut selection = MapSelection::in_force(
+            &choices,
+            logged.bundle.as_ref(),
+            activated_index,
+            apply_version,
+        )?;
         let own = &settings.relay_paths;
         selection.tools = selection
             .tools
@@ -322,6 +367,11 @@ impl ActiveMaps {
             activated_index,
             bundle_digest: digest.map_or_else(Vec::new, Vec::from),
         })
+    }
+
+    /// Returns whether the ledger allows only calls that its maps have read.
+    pub(crate) fn is_enforced(&self) -> bool {
+        Feature::MapsInForce.is_in(self.apply_version)
     }
 
     /// Refuses to classify calls without a configured map: they would look harmless.

@@ -29,6 +29,8 @@ pub(crate) struct AuthorizationRequest {
     pub(crate) purpose: Option<String>,
     pub(crate) credential: Option<Value>,
     pub(crate) tool: String,
+    /// The name under which the model sees the tool, if a framework has changed it.
+    pub(crate) tool_alias: Option<String>,
     #[serde(default)]
     pub(crate) server: String,
     #[serde(default)]

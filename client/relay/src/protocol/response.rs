@@ -205,6 +205,7 @@ pub(crate) struct ApiError {
 /// The `Retry-After` value of retryable errors.
 const RETRY_AFTER_S: &str = "1";
 const MEMORY_FIELD: &str = "collector_memory";
+const MAPS_FIELD: &str = "tool_maps_digest";
 
 impl ApiError {
     pub(crate) fn new(error: ErrorCode, message: impl Into<String>) -> Self {
@@ -284,6 +285,23 @@ impl ApiError {
         self.error == ErrorCode::Rejected && self.field.as_deref() == Some(MEMORY_FIELD)
     }
 
+    /// Returns whether the ledger rejected an intent because other tool maps are in force.
+    pub(crate) fn is_stale_maps(&self) -> bool {
+        self.error == ErrorCode::Rejected && self.field.as_deref() == Some(MAPS_FIELD)
+    }
+
+    /// For a request that gives only an id: the call must be read again, which needs its arguments.
+    pub(crate) fn asking_to_resend(self) -> Self {
+        if !self.is_stale_maps() {
+            return self;
+        }
+        Self::new(
+            ErrorCode::UnknownId,
+            "the tool maps have changed: send the same request again. Its approval stays valid if \
+             they read it as before",
+        )
+    }
+
     /// The ledger records what it rejects, with the reason.
     pub(crate) fn rejected(index: u64, receipt: &v1::EventReceipt) -> Self {
         let reason = receipt.rejection().label().to_ascii_lowercase();
@@ -299,6 +317,7 @@ impl ApiError {
 
         let field = match receipt.rejection() {
             v1::RejectionReason::StaleMemory => Some(MEMORY_FIELD.to_owned()),
+            v1::RejectionReason::StaleToolMaps => Some(MAPS_FIELD.to_owned()),
             _ => (!receipt.field.is_empty()).then(|| receipt.field.clone()),
         };
         Self {

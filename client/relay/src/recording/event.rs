@@ -96,6 +96,7 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
         collector_memory: None,
         filtered: None,
         token_request: None,
+        tool_maps_digest: Vec::new(),
         request: None,
         ..event.clone()
     };

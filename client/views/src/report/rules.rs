@@ -99,7 +99,10 @@ impl AddressInRules {
 
 impl RuleCheck {
     pub fn valid(set: &RuleSet) -> Self {
-        let rules = set.rules().map(RuleSummary::from).collect();
+        let rules = set
+            .rules()
+            .map(|rule| RuleSummary::new(rule, proofline_ledger::limits::APPLY_VERSION))
+            .collect();
         Self::Valid {
             digest: hex::encode(set.digest().0),
             engine: ENGINE,

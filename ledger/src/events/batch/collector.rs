@@ -11,9 +11,10 @@ use crate::storage::row::CollectorRow;
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-pub(super) struct CollectorRegistration<'a> {
+pub(crate) struct CollectorRegistration<'a> {
     pub(super) registration: &'a v1::RegisterCollector,
     revoked_at: Option<u64>,
+    pub(crate) is_map_exempt: bool,
 }
 
 impl<'a> CollectorRegistration<'a> {
@@ -21,6 +22,7 @@ impl<'a> CollectorRegistration<'a> {
         Some(Self {
             registration: row?.registration.as_ref()?,
             revoked_at: row?.revoked_at,
+            is_map_exempt: row?.map_exempt,
         })
     }
 }

@@ -117,6 +117,23 @@ impl<'a> SessionContext<'a> {
         Ok(context)
     }
 
+    /// Returns whether the event or its session names a purpose that is not declared, although the
+    /// tenant has declared some. Such a name is a mistake, and would limit nothing.
+    pub(super) fn has_unknown_purpose(
+        &self,
+        writes: &WriteSet<'_>,
+        tenant: &str,
+    ) -> Result<bool, StoreFault> {
+        let is_known = |id: &str| id.is_empty() || self.limits.iter().any(|it| it.purpose_id == id);
+        if is_known(self.named_purpose) && is_known(&self.purpose) {
+            return Ok(false);
+        }
+
+        let prefix = key::text(tenant);
+        let first = writes.keys_from(Table::Purposes, &prefix, 1)?;
+        Ok(first.iter().any(|key| key.starts_with(&prefix)))
+    }
+
     pub(super) fn into_inherited(self, event: &v1::Event) -> InheritedContext {
         InheritedContext {
             purpose_id: if self.purpose == attributed_purpose(event) {

@@ -183,7 +183,10 @@ impl Observation<'_> {
         else {
             return Ok(());
         };
-        let is_allowed = decision.verdict() == v1::Verdict::Allow;
+        let is_allowed = matches!(
+            decision.verdict(),
+            v1::Verdict::Allow | v1::Verdict::Unspecified
+        );
         let has_blocked_calls = &mut session.counts.now.has_blocked_calls;
         if self.event.history || is_self_test(self.event) || (is_allowed && !*has_blocked_calls) {
             return Ok(());

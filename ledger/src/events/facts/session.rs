@@ -472,6 +472,33 @@ pub(super) fn count_recent(
     facts.reach_outside_development = Some(session.counts.now.reach_outside_development);
 }
 
+/// Remembers the tool of an outcome whose records could not be counted, and says so of its later
+/// calls. Past the limit of the list, that holds for every tool.
+pub(super) fn track_uncounted(
+    session: Option<&mut SessionState>,
+    event: &v1::Event,
+    act: &EventSummary<'_>,
+    facts: &mut v1::Facts,
+) {
+    facts.records_unknown = act.is_intent.then_some(false);
+    let Some(session) = session else {
+        return;
+    };
+
+    let tools = &mut session.known.traits.uncounted_tools;
+    let tool = || sets::short(&format!("{}/{}", facts.server, facts.tool));
+    match &event.body {
+        Some(Body::ActionOutcome(outcome)) if outcome.has_unknown_records() => {
+            remember(tools, &tool());
+        }
+        Some(Body::ActionIntent(_)) if !tools.is_empty() => {
+            let is_uncounted = tools.len() >= session_list_max() || tools.contains(&tool());
+            facts.records_unknown = Some(is_uncounted);
+        }
+        _ => (),
+    }
+}
+
 fn is_recent(unix_ns: u64, now: UnixNanos) -> bool {
     now.0.saturating_sub(unix_ns) < RECENT_NS
 }

@@ -5,8 +5,10 @@ use proofline_proto::{feature::Feature, v1};
 use super::call_totals::CallTotalsRow;
 use super::intents::teaches_baseline;
 use super::{Observation, add};
+use crate::events::decision::BUILT_IN_DENIALS;
 use crate::ids::EntryIndex;
 use crate::model::event::{facts_tenant, is_self_test, is_unasked, is_vouched_for};
+use crate::rules::Consequence;
 use crate::state::Ledger;
 use crate::storage::agent_sets;
 use crate::storage::fact_rows::RefusedTool;
@@ -33,8 +35,8 @@ impl Observation<'_> {
     /// Writes the event's state changes for its verdict, as part of its entry, and returns the
     /// facts.
     ///
-    /// Pending approvals do not count as denials, and neither do denials by a containment, which
-    /// say nothing new about the agent.
+    /// Pending approvals do not count as denials. Neither do denials by a containment or for an
+    /// unknown purpose, which say nothing new about the agent.
     pub(crate) fn settle(
         mut self,
         ledger: &mut Ledger,
@@ -43,15 +45,20 @@ impl Observation<'_> {
         contained: DeniedByContainment,
     ) -> Result<Box<v1::Facts>, StoreFault> {
         let index = ledger.log.next();
+        let is_denied = decision.verdict() == v1::Verdict::Deny;
         let is_first_denial = self.add_to_call(ledger, writes, decision)?;
         let counted = CounterUpdate {
-            // History has happened, whatever the rules say of it.
-            is_allowed: decision.verdict() == v1::Verdict::Allow || self.event.history,
+            // History has no verdict, nor has a report that no rule stops and no map has read.
+            is_allowed: matches!(
+                decision.verdict(),
+                v1::Verdict::Allow | v1::Verdict::Unspecified
+            ),
             is_denied: self.is_intent
                 && (self.first.is_none() || is_first_denial)
                 && !is_self_test(self.event)
-                && decision.verdict() == v1::Verdict::Deny
-                && contained == DeniedByContainment::No,
+                && is_denied
+                && contained == DeniedByContainment::No
+                && !(self.facts.purpose_unknown() && is_only_for_purpose(ledger, decision)),
         };
 
         // An approved access counts as known, even if it is self-reported.
@@ -217,4 +224,19 @@ impl Observation<'_> {
 
         Ok(())
     }
+}
+
+/// Returns whether a call was denied only by rules that read `purpose_unknown`.
+fn is_only_for_purpose(ledger: &Ledger, decision: &v1::Decision) -> bool {
+    let Some(rules) = &ledger.rules else {
+        return false;
+    };
+
+    let denies = |finding: &&v1::Finding| {
+        let consequence = rules.consequence_of(finding, ledger.log.version);
+        consequence.is_some_and(Consequence::denies)
+            || BUILT_IN_DENIALS.contains(&finding.rule_id.as_str())
+    };
+    let mut denying = decision.findings.iter().filter(denies).peekable();
+    denying.peek().is_some() && denying.all(|it| rules.rule_reads(&it.rule_id, "purpose_unknown"))
 }

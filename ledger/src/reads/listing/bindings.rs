@@ -38,10 +38,8 @@ pub fn session_binding(
         parent_session_id: bound.parent,
         agent_id: bound.agent_id,
         has_calls: Some(counts.is_some_and(|counts| counts.calls > 0)),
-        project: Vec::new(),
-        project_path: Vec::new(),
-        agent_known: false,
         purpose_id: traits.unwrap_or_default().bound_purpose().to_owned(),
+        ..Default::default()
     })
 }
 

@@ -10,7 +10,7 @@ use proofline_ledger::{
 };
 use proofline_proto::v1::{GetCallRequest, GetCallResponse};
 use proofline_proto::{
-    Reason,
+    Reason, clock,
     peer::{item, propose_response},
     v1::{
         AppendRequest, AppendResponse, AwaitApprovalsRequest, AwaitApprovalsResponse, Batch,
@@ -31,6 +31,8 @@ use super::{
     submit::{Route, SubmitResult},
 };
 use crate::api::access::{Caller, check_collector};
+
+const SERIES_BYTES_MAX: usize = 64;
 
 type ReceiptStream = std::pin::Pin<Box<dyn Stream<Item = Result<AppendResponse, Status>> + Send>>;
 
@@ -177,6 +179,7 @@ impl NodeContext {
             tenant_id,
             session_id,
             agent_id,
+            series,
             ..
         } = request.into_inner();
 
@@ -188,8 +191,24 @@ impl NodeContext {
             ));
         }
 
+        if series.len() > SERIES_BYTES_MAX {
+            let message = format!("a series has at most {SERIES_BYTES_MAX} bytes");
+            return Err(malformed(Reason::Malformed, message));
+        }
+
         self.read_applied(move |state| {
+            let (current_session_id, until) = match series.as_str() {
+                "" => (String::new(), UnixNanos(0)),
+                series => listing::current_session(
+                    state,
+                    &tenant_id,
+                    series,
+                    UnixNanos(clock::now_unix_ns()),
+                )?,
+            };
             Ok(GetSessionBindingResponse {
+                current_session_id,
+                current_until_unix_ns: until.0,
                 agent_known: registration.agents.contains(&agent_id)
                     || listing::is_agent_known(state, &tenant_id, &agent_id)?,
                 ..listing::session_binding_for(state, &tenant_id, &session_id, vantage)?

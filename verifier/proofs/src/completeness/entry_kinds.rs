@@ -127,7 +127,9 @@ pub fn kinds_of(entry: &LogEntry) -> Vec<EntryKind> {
         (Body::Rejection(rejection), None)
             if matches!(
                 rejection.reason(),
-                v1::RejectionReason::Duplicate | v1::RejectionReason::StaleMemory
+                v1::RejectionReason::Duplicate
+                    | v1::RejectionReason::StaleMemory
+                    | v1::RejectionReason::StaleToolMaps
             ) =>
         {
             return Vec::new();

@@ -93,6 +93,7 @@ commands! { |registry, index|
     [1 Registrar] RevokeTokenKey(it) "token key revoked" => ();
     [1 Registrar] ChangePseudonymKeys(it) "pseudonym keys changed" => ();
     [1 Registrar] SetPrivacyCheck(it) "privacy check set", names Collector(&it.collector_id) => ();
+    [1 Registrar] SetMapExemption(it) "map exemption set", names Collector(&it.collector_id) => ();
     [1 Registrar] RegisterAgent(it) "agent registered", names Agent(&it.tenant_id, &it.agent_id) => ();
     [1 Registrar] RevokeAgent(it) "agent revoked", names Agent(&it.tenant_id, &it.agent_id) => ();
     // A suspended agent needs two signers, but the command does not show that state: only a replay

@@ -23,6 +23,7 @@ pub(in crate::audit) struct CallCells {
     pub(in crate::audit) verdict: Verdict,
     /// Whether it was first reported after it ran, so that its verdict stopped nothing.
     pub(in crate::audit) is_unasked: bool,
+    is_history: bool,
     pub(in crate::audit) awaits_confirmation: bool,
     pub(in crate::audit) rules: String,
 }
@@ -216,6 +217,7 @@ impl CallCells {
             action: optional(call::event_body(entry).map(describe_event)),
             verdict: call::verdict(entry),
             is_unasked: event.is_some_and(is_late),
+            is_history: event.is_some_and(|it| it.history),
             awaits_confirmation: call::awaits_confirmation(entry),
             rules: joined(call::deciding_rules(entry)),
         }
@@ -223,7 +225,8 @@ impl CallCells {
 
     pub(in crate::audit) fn verdict_cell(&self) -> String {
         let verdict = match self.verdict {
-            Verdict::Unspecified => return "history".to_owned(),
+            Verdict::Unspecified if self.is_history => return "history".to_owned(),
+            Verdict::Unspecified => "no verdict",
             Verdict::Allow => "allowed",
             Verdict::Deny => "denied",
             Verdict::RequireApproval if self.awaits_confirmation => "left to confirm",

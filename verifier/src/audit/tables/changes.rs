@@ -124,9 +124,10 @@ fn subject_of(action: &Action) -> (&'static str, &'static str) {
         Action::RevokeOperator(_) | Action::RegisterPasskey(_) | Action::RevokePasskey(_) => {
             ("access", "operator_id")
         }
-        Action::RegisterCollector(_) | Action::RevokeCollector(_) | Action::SetPrivacyCheck(_) => {
-            ("access", "collector_id")
-        }
+        Action::RegisterCollector(_)
+        | Action::RevokeCollector(_)
+        | Action::SetPrivacyCheck(_)
+        | Action::SetMapExemption(_) => ("access", "collector_id"),
         Action::RegisterTokenKey(_) => ("access", "key.key_id"),
         Action::RevokeTokenKey(_) => ("access", "key_id"),
         Action::RegisterAgent(_) | Action::RevokeAgent(_) | Action::ChangeAgentState(_) => {

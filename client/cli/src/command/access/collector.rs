@@ -54,6 +54,28 @@ Example:
         #[command(flatten)]
         signing: SigningArguments,
     },
+    /// Exempt a gateway that states its intents itself from the tool maps, or end that
+    #[command(after_help = "\
+While tool maps are active, the ledger allows only calls that they have read. For an exempt collector, the rules see \
+only what the collector states.
+
+Example:
+  proofline access collector map-exemption gateway on --tenant acme --reason 'states verbs and resources itself'")]
+    MapExemption {
+        /// Collector id
+        id: String,
+        /// Whether it is exempt
+        #[arg(value_parser = ["on", "off"])]
+        state: String,
+        /// Tenant of the collector
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Reason, recorded in the log
+        #[arg(long)]
+        reason: String,
+        #[command(flatten)]
+        signing: SigningArguments,
+    },
     /// List collectors
     #[command(after_help = "Examples:\n  \
                       proofline access collector list\n  \
@@ -140,6 +162,21 @@ pub(super) async fn run(
             });
             submit(action, &signing, connection).await
         }
+        CollectorCommand::MapExemption {
+            id,
+            state,
+            tenant,
+            reason,
+            signing,
+        } => {
+            let action = Action::SetMapExemption(v1::SetMapExemption {
+                tenant_id: tenant,
+                collector_id: id,
+                exempt: state == "on",
+                reason,
+            });
+            submit(action, &signing, connection).await
+        }
         CollectorCommand::List { tenant } => list(tenant.as_deref(), connection).await,
         CollectorCommand::Head { id, lane } => head(id, lane, connection).await,
     }
@@ -195,20 +232,16 @@ fn row(collector: &v1::CollectorSummary) -> [String; 6] {
         .take(16)
         .collect();
     let state = match collector.revoked_at_index {
-        0 => format!(
-            "registered at {}{}{}",
-            collector.valid_from_index,
-            if registration.no_history {
-                ", no history"
-            } else {
-                ""
-            },
-            if collector.privacy_check {
-                ", privacy check"
-            } else {
-                ""
-            }
-        ),
+        0 => {
+            let settings = [
+                (registration.no_history, ", no history"),
+                (collector.privacy_check, ", privacy check"),
+                (collector.map_exempt, ", exempt from tool maps"),
+            ];
+            let settings = settings.into_iter().filter(|(is_set, _)| *is_set);
+            let settings: String = settings.map(|(_, text)| text).collect();
+            format!("registered at {}{settings}", collector.valid_from_index)
+        }
         at => format!("revoked at {at}"),
     };
     [

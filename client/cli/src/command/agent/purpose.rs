@@ -1,16 +1,19 @@
 //! `proofline agent purpose`
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use proofline_proto::{
     clock,
+    units::DAY_NS,
     v1::{self, command::Action},
 };
-use proofline_verifier::rfc3339_of_nanoseconds;
+use proofline_verifier::{LogEntry, escape, rfc3339_of_nanoseconds};
 use proofline_views::{
     self as views, Connection,
+    error::could_not_check,
+    lineage::{self, Window, WindowBound},
     review::{PurposeProposal, StoppedCall},
 };
 
@@ -21,6 +24,7 @@ use crate::{
 };
 
 const STOPPED_SHOWN: usize = 50;
+const RECENT_DAYS: u64 = 30;
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -246,6 +250,63 @@ async fn declare(arguments: PurposeArguments, connection: &Connection) -> Result
         description: arguments.description,
         amount_max_minor: arguments.amount_max.unwrap_or(0),
     };
+    // Signing into a file also works offline.
+    match undeclared_in_use(&declared, &connection.with_short_timeout()).await {
+        Ok(undeclared) => undeclared.iter().for_each(|(purpose, sessions)| {
+            errln!(
+                "warning: once the tenant has declared a purpose, the pack denies all others. That \
+                 stops {}, which {} named in the last {RECENT_DAYS} days. Declare it too",
+                escape(purpose),
+                views::describe::count(*sessions, "session")
+            );
+        }),
+        Err(error) => errln!(
+            "warning: {}",
+            could_not_check("which other purposes are in use", &error)
+        ),
+    }
+
     let action = Action::DeclarePurpose(declared);
     submit(action, &arguments.signing, connection).await
+}
+
+/// Before a tenant's first declaration, counts the recent sessions of each other purpose.
+async fn undeclared_in_use(
+    declared: &v1::DeclarePurpose,
+    connection: &Connection,
+) -> Result<BTreeMap<String, usize>> {
+    let tenant = &declared.tenant_id;
+    let mut sessions = BTreeMap::new();
+    if !views::registry::purposes(tenant, connection)
+        .await?
+        .value
+        .purposes
+        .is_empty()
+    {
+        return Ok(sessions);
+    }
+
+    // The pack marks the first call of each such session.
+    let keys = [lineage::key(
+        tenant,
+        v1::Dimension::Rule,
+        "ASI01-purpose-undeclared",
+    )];
+    let window = Window {
+        from: Some(WindowBound::UnixNs(
+            clock::now_unix_ns() - RECENT_DAYS * DAY_NS,
+        )),
+        to: None,
+        purpose: "first declaration of a purpose".to_owned(),
+    };
+    let count = |entry: &LogEntry| {
+        if let Some(purpose) = entry
+            .purpose_ids()
+            .find(|id| !id.is_empty() && *id != declared.purpose_id)
+        {
+            *sessions.entry(purpose.to_owned()).or_default() += 1;
+        }
+    };
+    lineage::each_entry(&keys, &window, connection, count).await?;
+    Ok(sessions)
 }

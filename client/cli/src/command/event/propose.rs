@@ -21,9 +21,7 @@ use prost::Message as _;
 use tokio::process::Command;
 
 use crate::{
-    arguments::{
-        CallArguments, ClassifiedCall, CollectorArguments, LoadedMaps, VantageName, seconds,
-    },
+    arguments::{CallArguments, ClassifiedCall, CollectorArguments, VantageName, seconds},
     exit::Exit,
     identity::NamedKey,
     output::{CommandOutput, facts},
@@ -31,6 +29,8 @@ use crate::{
 
 /// Timeout for flushing the journal at exit; the next command sends the rest.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a call is proposed while the tool maps keep changing, or a node lags behind them.
+const STALE_ATTEMPTS_MAX: u32 = 10;
 
 const PROPOSE_HELP: &str = "\
 The command runs only if the verdict is ALLOW. Its output and exit code are passed on, and its outcome is recorded. Otherwise nothing \
@@ -128,6 +128,7 @@ impl StoppedName {
             event_id: decision.event_id.clone(),
             body: None,
             correlation: None,
+            tool_maps_digest: Vec::new(),
             ..intent
         };
         Self {
@@ -165,31 +166,29 @@ pub(super) async fn run(
     connection: &Connection,
 ) -> Result<CommandOutput> {
     let own = arguments.identity.named(connection)?;
-    let maps = if arguments.call.map.tools.is_empty() && !connection.is_development() {
-        LoadedMaps::default()
-    } else {
-        let client = connection.client.with_retry(RetryPolicy {
-            within: arguments.within,
-            attempt: arguments.within.div_f32(2.0),
-        });
-        let map = &arguments.call.map;
-        let loaded = if connection.is_development() {
-            map.load_choosing(connection, &client, &own.id, MapChoice::with_activated)
-                .await
-        } else {
-            map.load_from_log(connection, &client, &own.id).await
-        };
-        loaded.context("no verdict, and nothing was run")?
+    let mut prepared = prepare(&arguments, &own, connection).await?;
+    let proposer = arguments.identity.proposer(connection)?;
+
+    let mut attempts = 1..STALE_ATTEMPTS_MAX;
+    let proposed = loop {
+        match proposer.propose(&prepared.proposal).await {
+            Ok(ProposalResult::Rejected(it))
+                if it.receipt.rejection() == v1::RejectionReason::StaleToolMaps
+                    && attempts.next().is_some() =>
+            {
+                prepared = prepare(&arguments, &own, connection).await?;
+            }
+            proposed => break proposed,
+        }
     };
+
     let PreparedProposal {
-        proposal,
         event,
         intent,
         unreadable,
-    } = proposal(&arguments, own, &maps)?;
-
-    let proposer = arguments.identity.proposer(connection)?;
-    let output = match proposer.propose(&proposal).await {
+        ..
+    } = prepared;
+    let output = match proposed {
         Ok(ProposalResult::Allowed(permit))
             if needs_refusal(&intent, &permit.decided().receipt.findings) =>
         {
@@ -233,11 +232,25 @@ struct PreparedProposal {
     unreadable: Vec<UnreadableValue>,
 }
 
-fn proposal(
+/// Fetches the tool maps, and reads the call with them.
+async fn prepare(
     options: &ProposeArguments,
-    own: NamedKey,
-    maps: &LoadedMaps,
+    own: &NamedKey,
+    connection: &Connection,
 ) -> Result<PreparedProposal> {
+    let client = connection.client.with_retry(RetryPolicy {
+        within: options.within,
+        attempt: options.within.div_f32(2.0),
+    });
+    let map = &options.call.map;
+    let maps = if connection.is_development() {
+        map.load_choosing(connection, &client, &own.id, MapChoice::with_activated)
+            .await
+    } else {
+        map.load_from_log(connection, &client, &own.id).await
+    };
+    let maps = maps.context("no verdict, and nothing was run")?;
+
     let ClassifiedCall {
         intent,
         arguments,
@@ -263,7 +276,7 @@ fn proposal(
         ..Default::default()
     };
     let mut event = v1::Event {
-        tenant_id: options.tenant.clone().or(own.tenant).context(
+        tenant_id: options.tenant.clone().or(own.tenant.clone()).context(
             "no tenant: give --tenant, set PROOFLINE_TENANT, or use the profile of a collector",
         )?,
         vantage: v1::Vantage::from(vantage.unwrap_or(VantageName::SelfReported)).into(),
@@ -281,6 +294,7 @@ fn proposal(
         ..Default::default()
     };
     maps.name_in(&mut event);
+    event.tool_maps_digest = maps.selection.digest;
 
     // The ledger would record a permanent rejection.
     let with_id = v1::Event {
@@ -292,6 +306,7 @@ fn proposal(
     }
 
     let proposal = Proposal::new(event.clone())?
+        .without_tool_maps()
         .within(options.within)
         .waiting_for_approval(options.wait);
     let proposal = if options.command.is_empty() {
@@ -330,9 +345,9 @@ async fn refuse(permit: Permit, event: v1::Event, unreadable: &[UnreadableValue]
     report(permit, outcome).await;
 
     let error = anyhow!(
-        "refused, because the rules cannot judge it: {}. Give a plain number or id. Nothing was \
-         run",
-        values.join("; ")
+        "refused, because the rules cannot judge it: {}. {} Nothing was run",
+        values.join("; "),
+        unreadable.first().map_or("", UnreadableValue::remedy)
     );
     CommandOutput::new(String::new(), denied)
         .with_error(error)

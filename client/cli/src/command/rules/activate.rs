@@ -12,7 +12,7 @@ use proofline_proto::{
 use proofline_verifier::escape;
 use proofline_views::{self as views, Connection, rules::changes::RuleChanges};
 
-use super::{bundle, dead_rules, exception, pack, readers, simulate, warnings};
+use super::{addresses, bundle, dead_rules, exception, pack, readers, simulate, warnings};
 use crate::{
     arguments::SigningArguments,
     command::{
@@ -39,7 +39,7 @@ pub(crate) struct ActivateArguments {
     #[arg(long, value_name = "FILE", conflicts_with = "simulation")]
     out: Option<PathBuf>,
     /// Tool map for relays: a file, or one of claude-code, codex, cursor, gemini-cli, mcp-servers,
-    /// vscode. Repeatable [default: those in force]
+    /// vscode. Repeatable [default: those in force, and those that the packs need]
     #[arg(long, value_name = "MAP")]
     tools: Vec<PathBuf>,
     /// Remove the tool maps that are in force
@@ -76,6 +76,10 @@ pub(super) async fn run(
     if !arguments.no_tools && (arguments.rules.keeps_active() || maps.is_empty()) {
         maps = bundle::extend(active_maps.clone(), maps);
     }
+    if !arguments.no_tools && Feature::MapsInForce.is_in(active.apply_version) {
+        maps = bundle::add_needed(maps, &arguments.rules.rules)?;
+    }
+    addresses::refuse(&set, active_set.as_ref(), Some(connection))?;
 
     let set = pack::fit(&set, active.apply_version)?;
     if set.denies_everything() && !arguments.denies_everything {

@@ -10,6 +10,8 @@ use proofline_views::Connection;
 
 use crate::{arguments::SigningArguments, command::signing::sign_and_submit};
 
+const AIRLINE_MAP: &str = "airline-tools";
+
 /// Reads and validates tool maps. A file that several shipped maps share is listed once.
 pub(super) fn read_maps(given: &[PathBuf]) -> Result<Vec<BundleFile>> {
     let mut files: Vec<BundleFile> = Vec::new();
@@ -74,6 +76,32 @@ pub(super) fn extend(mut active: Vec<BundleFile>, added: Vec<BundleFile>) -> Vec
     active
 }
 
+/// Adds the maps that the packs need, unless a map has their name or describes the same tools.
+pub(super) fn add_needed(maps: Vec<BundleFile>, packs: &[PathBuf]) -> Result<Vec<BundleFile>> {
+    let has_pack = |name: &str| packs.iter().any(|pack| pack.as_os_str() == name);
+    let has_map = |name: &str| {
+        maps.iter()
+            .any(|file| file.tool_maps.iter().any(|it| it == name))
+    };
+
+    // Where two agents have a tool of one name, the last counts outside their hooks.
+    let agents = ["codex", "gemini-cli", "claude-code"].into_iter();
+    let agents = agents.filter(|name| has_pack("coding-agents") && !has_map(name));
+    let mut needed = read_maps(&Vec::from_iter(agents.map(PathBuf::from)))?;
+
+    if has_pack("airline")
+        && !has_map(AIRLINE_MAP)
+        && !combined(&maps).gives_amount(Some("book_reservation"))
+    {
+        needed.push(BundleFile {
+            name: format!("{AIRLINE_MAP}.toml"),
+            tool_maps: vec![AIRLINE_MAP.to_owned()],
+            text: include_str!("../../../../rules/airline-tools.toml").to_owned(),
+        });
+    }
+    Ok(extend(maps, needed))
+}
+
 fn read_file(path: &Path) -> Result<String> {
     if !path.exists() && path.extension().is_none() {
         bail!(
@@ -86,6 +114,9 @@ fn read_file(path: &Path) -> Result<String> {
     let map: ToolMap = text
         .parse()
         .with_context(|| format!("{} is not a tool map", path.display()))?;
+    if let Some(problem) = map.missing_units() {
+        bail!("{}: {problem}", path.display());
+    }
     map.warnings()
         .iter()
         .for_each(|warning| errln!("warning: {}: {warning}", path.display()));

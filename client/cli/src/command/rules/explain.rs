@@ -15,6 +15,7 @@ use proofline_views::{
 use super::pack;
 use crate::{
     arguments::CallArguments,
+    identity::default_tenant,
     output::{CommandOutput, facts, table},
 };
 
@@ -32,6 +33,9 @@ pub(crate) struct ExplainArguments {
     /// Person that the call is made for: SUBJECT, or "ISSUER SUBJECT"
     #[arg(long, default_value = EXAMPLE)]
     person: String,
+    /// Tenant, whose exceptions apply [default: the profile's]
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: Option<String>,
     /// Assume that a token has verified the person
     #[arg(long)]
     verified: bool,
@@ -42,8 +46,12 @@ pub(super) async fn run(
     connect: impl FnOnce() -> Result<Connection>,
 ) -> Result<CommandOutput> {
     let map = &arguments.call.map;
+    let connection = connect();
+    let of_profile = connection.as_ref().ok().and_then(default_tenant);
+    let tenant = arguments.tenant.clone().or(of_profile);
+
     let (set, maps) = if arguments.rules.is_empty() {
-        let connection = connect()?;
+        let connection = connection?;
         let set = views::rules::activated(None, &connection).await?.parse()?;
         (
             set.context("no rules are in force: name a file or a pack")?,
@@ -52,7 +60,7 @@ pub(super) async fn run(
     } else {
         (
             pack::load(&arguments.rules)?,
-            map.load_if_connected(connect()).await?,
+            map.load_if_connected(connection).await?,
         )
     };
 
@@ -69,7 +77,15 @@ pub(super) async fn run(
     }
     let call = arguments.call.classify(&tools, "")?;
 
-    let receipt = judge(&set, &call.intent, arguments)?;
+    if tenant.is_none() && set.rules().any(|rule| rule.is_exception()) {
+        errln!("note: no exception applies, because the profile names no tenant. Give --tenant");
+    }
+    let receipt = judge(
+        &set,
+        &call.intent,
+        tenant.as_deref().unwrap_or(EXAMPLE),
+        arguments,
+    )?;
     let is_refused =
         receipt.verdict() == Verdict::Allow && needs_refusal(&call.intent, &receipt.findings);
     let explanation = CallExplanation {
@@ -90,12 +106,13 @@ pub(super) async fn run(
 fn judge(
     set: &RuleSet,
     intent: &v1::ActionIntent,
+    tenant: &str,
     arguments: &ExplainArguments,
 ) -> Result<v1::EventReceipt> {
     let example = || EXAMPLE.to_owned();
     let mut ledger = Rehearsal::new(UnixNanos(now_ns()), set.text())?;
     ledger.govern(Action::RegisterAgent(v1::RegisterAgent {
-        tenant_id: example(),
+        tenant_id: tenant.to_owned(),
         agent_id: example(),
         business_owner: example(),
         technical_owner: example(),
@@ -109,7 +126,7 @@ fn judge(
         .filter(|id| !id.is_empty())
     {
         let server = v1::RegisterServer {
-            tenant_id: example(),
+            tenant_id: tenant.to_owned(),
             server_id,
             approved: true,
             ..Default::default()
@@ -135,7 +152,7 @@ fn judge(
     };
     let (_, receipt) = ledger.append(&v1::Event {
         event_id: vec![1; 16],
-        tenant_id: example(),
+        tenant_id: tenant.to_owned(),
         observed_unix_ns: ledger.now().0,
         vantage: v1::Vantage::SelfReported.into(),
         session: Some(v1::SessionRef {

@@ -56,7 +56,7 @@ pub(super) fn is_general(id: &str) -> bool {
 pub(crate) struct Selection {
     /// Cedar files or shipped packs (proofline, coding-agents, airline), combined into one set
     #[arg(required_unless_present_any = ["except", "remove"], value_name = "FILE")]
-    rules: Vec<PathBuf>,
+    pub(super) rules: Vec<PathBuf>,
     /// Let the rules record findings, and stop nothing. Containments still apply. With =FILE, only
     /// those of this file or pack; repeatable
     #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true,

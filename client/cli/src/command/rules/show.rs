@@ -13,8 +13,8 @@ use crate::{
 
 /// Shows one rule of a set. Built-in findings, and shipped rules that are not in force, have a
 /// description too.
-pub(super) fn show(id: &str, set: Option<&RuleSet>) -> Result<CommandOutput> {
-    let Some(detail) = RuleDetail::find(id, set) else {
+pub(super) fn show(id: &str, set: Option<&RuleSet>, apply_version: u32) -> Result<CommandOutput> {
+    let Some(detail) = RuleDetail::find(id, set, apply_version) else {
         let hint = "`proofline rules show` lists the rules; --activated INDEX shows an earlier set"
             .to_owned();
         return Err(NotFoundError {
@@ -72,8 +72,8 @@ mod tests {
     fn rule_shows_description_and_source() {
         let set = RuleSet::parse(&pack::read(Path::new("proofline")).unwrap()).unwrap();
         for rule in set.rules() {
-            let shown = show(&rule.id, Some(&set)).unwrap();
-            let Some(RuleDetail::Rule { source, .. }) = RuleDetail::find(&rule.id, Some(&set))
+            let shown = show(&rule.id, Some(&set), 7).unwrap();
+            let Some(RuleDetail::Rule { source, .. }) = RuleDetail::find(&rule.id, Some(&set), 7)
             else {
                 panic!("{} is missing", rule.id)
             };
@@ -93,19 +93,19 @@ mod tests {
     #[test]
     fn inactive_rule_is_shown_unknown_id_fails() {
         assert!(
-            show("built-in/observed-time-gap", None)
+            show("built-in/observed-time-gap", None, 7)
                 .unwrap()
                 .text
                 .contains("differ by more than one hour")
         );
         assert!(
-            show("D06-blast-radius", None)
+            show("D06-blast-radius", None, 7)
                 .unwrap()
                 .text
                 .contains("not in this set")
         );
         assert!(
-            show("D06", None)
+            show("D06", None, 7)
                 .err()
                 .unwrap()
                 .to_string()
@@ -117,7 +117,7 @@ mod tests {
     fn undescribed_rule_shows_no_shipped_text() {
         let own = r#"@id("D06-blast-radius") @containment("deny") @severity("high")
             forbid(principal, action in Action::"intent", resource) when { context.hour < 6 };"#;
-        let shown = show("D06-blast-radius", Some(&RuleSet::parse(own).unwrap())).unwrap();
+        let shown = show("D06-blast-radius", Some(&RuleSet::parse(own).unwrap()), 7).unwrap();
         assert!(
             !shown
                 .text

@@ -3,10 +3,10 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use proofline_format::limits::EVENT_LIST_MAX;
-use proofline_proto::v1;
+use proofline_proto::{UNKNOWN_RECORDS, outline::COMMIT_PREFIX, v1};
 use serde_json::Value;
 
-use super::{CallEffects, UNREADABLE, UnreadableValue};
+use super::{CallEffects, RECORD, UNITS, UNREADABLE, UnreadableValue};
 use crate::{
     amount,
     condition::{CallClassification, Condition, ShellTexts},
@@ -20,6 +20,9 @@ use crate::{
     tags::settle_qualifiers,
     workspace::FilePath,
 };
+
+/// The tag of an outcome whose records could not be counted.
+const UNCOUNTED: &str = "uncounted";
 
 /// A call of a tool that is in the map.
 pub(super) struct MappedCall<'a> {
@@ -44,6 +47,14 @@ pub(super) struct MappedIntent {
 }
 
 impl MappedCall<'_> {
+    pub(super) fn with_arguments<'b>(&'b self, arguments: &'b Value) -> MappedCall<'b> {
+        let values = CallValues {
+            arguments,
+            ..self.values
+        };
+        MappedCall { values, ..*self }
+    }
+
     pub(super) fn intent(&self, map: &ToolMap, tool: v1::Tool) -> MappedIntent {
         let before = CallValues {
             result: None,
@@ -52,8 +63,15 @@ impl MappedCall<'_> {
         let mut unreadable = Vec::new();
         let mut resources = self.intended_resources(&before, &mut unreadable);
         if self.lacks_record && self.tool.reads_record() {
-            unreadable.push(UnreadableValue::lost_record());
+            unreadable.push(UnreadableValue::new(RECORD, "is not remembered here"));
         }
+        if map.requires_units && self.tool.amount.as_ref().is_some_and(|it| it.lacks_units) {
+            unreadable.push(UnreadableValue::new(
+                UNITS,
+                "is missing, so the amount has no unit",
+            ));
+        }
+        unreadable.extend(self.malformed_operands());
         if let Some(first) = resources.first_mut() {
             first
                 .tags
@@ -151,6 +169,12 @@ impl MappedCall<'_> {
                 resource.tags = vec![UNREADABLE.to_owned()]
             });
         }
+        meaning
+            .resources
+            .extend(effects.commits.iter().map(|commit| v1::Resource {
+                uri: format!("{COMMIT_PREFIX}{commit}"),
+                ..Default::default()
+            }));
         let named = self
             .tool
             .resource
@@ -361,12 +385,8 @@ impl MappedCall<'_> {
         }
 
         let records = match &self.tool.records {
-            Some(path) => path
-                .values(&self.values)
-                .into_iter()
-                .map(|value| value.as_array().map_or(1, |items| items.len() as u64))
-                .sum(),
-            None => resources.len() as u64,
+            Some(path) => self.count_records(path),
+            None => Some(resources.len() as u64),
         };
 
         let mut read = |path: &JsonPath, values: Vec<&Value>, minor_units: u64| {
@@ -399,18 +419,46 @@ impl MappedCall<'_> {
             None => 0,
         };
 
+        // With a tag and the highest levels, it stays when the list is cut.
+        if records.is_none() {
+            let unknown = v1::Resource {
+                uri: UNKNOWN_RECORDS.to_owned(),
+                tags: vec![UNCOUNTED.to_owned()],
+                classification: resources
+                    .iter()
+                    .map(|it| it.classification)
+                    .max()
+                    .unwrap_or(0),
+                environment: resources.iter().map(|it| it.environment).max().unwrap_or(0),
+                ..Default::default()
+            };
+            resources.insert(0, unknown);
+        }
+
         let access = |resource| v1::DataAccess {
             resource: Some(resource),
             verb: self.tool.verb.into(),
-            records: 1,
+            records: records.is_some().into(),
             status: v1::OutcomeStatus::Succeeded.into(),
             ..Default::default()
         };
         CallEffects {
             accesses: fit(resources).into_iter().map(access).collect(),
-            records,
+            records: records.unwrap_or(0),
             amount_minor,
         }
+    }
+
+    /// Returns the length of the lists at a path; `None` if it names none.
+    fn count_records(&self, path: &JsonPath) -> Option<u64> {
+        let lists = path.values(&self.values);
+        if lists.is_empty() && !path.is_in_empty_list(&self.values) {
+            return None;
+        }
+        lists
+            .iter()
+            .map(|list| Some(list.as_array()?.len() as u64))
+            .sum()
     }
 
     /// Returns the elements of a list that this call added: those beyond what was known of it, the

@@ -94,7 +94,7 @@ impl UnmappedCall<'_> {
         while let Some(inner) = only_element(arguments) {
             arguments = inner;
         }
-        for spec in self.map.namesakes(&tool.name) {
+        for spec in self.map.namesakes(tool) {
             let candidates = [
                 CallValues {
                     arguments,

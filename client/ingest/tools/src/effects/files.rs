@@ -1,8 +1,9 @@
 //! Programs that read, write, move and remove files.
 
+use proofline_format::matches_glob;
+
 use super::{Command, Context, LineEffects, Stream, Walker, naming::last_step};
 use crate::{
-    glob::matches_glob,
     program::{Effect, ProgramKind},
     shell::Dialect,
     workspace::{FilePath, Location, PATH_BYTES_MAX, Workspace},

@@ -1,5 +1,7 @@
 //! Judges git's commands by their worktree: its branch, its state, and what is declared of its repository.
 
+use proofline_proto::outline::UNKNOWN_COMMIT;
+
 use super::{Command, Walker};
 use crate::{
     program::{Effect, Invocation},
@@ -10,6 +12,9 @@ const MAIN_BRANCHES: [&str; 3] = ["main", "master", "trunk"];
 
 /// With these, git acts on another repository than that of its directory, or pushes differently.
 const REDIRECTING_OPTIONS: [&str; 3] = ["-c", "--git-dir", "--work-tree"];
+
+/// With these, a push sends references that it does not name.
+const PUSHES_ALL: [&str; 5] = ["--all", "--branches", "--follow-tags", "--mirror", "--tags"];
 
 const REWRITING_OPTIONS: [&str; 4] = ["-d", "--delete", "-f", "--force"];
 
@@ -38,6 +43,9 @@ impl Walker<'_> {
         );
 
         let directory = self.git_directory(invocation);
+        if let ("git", ["push", rest @ ..]) = (command.name.as_str(), operands.as_slice()) {
+            self.note_commits(invocation, rest.get(1..).unwrap_or_default(), &directory);
+        }
         let is_temporary = |path: &str| {
             self.workspace.locate(&self.resolve_in(&directory, path)) == Location::Temporary
         };
@@ -97,6 +105,39 @@ impl Walker<'_> {
         origin
             .filter(|_| !self.has_new_repository)
             .map(str::to_owned)
+    }
+
+    /// Notes the commits that a push sends, so that an approval covers no others.
+    fn note_commits(
+        &mut self,
+        invocation: &Invocation<'_>,
+        refspecs: &[&str],
+        directory: &FilePath,
+    ) {
+        if !self.workspace.has_commits() || invocation.has(&["-d", "--delete"]) {
+            return;
+        }
+
+        let mut sources: Vec<_> = refspecs
+            .iter()
+            .filter_map(|refspec| refspec.trim_start_matches('+').split(':').next())
+            .filter(|source| !source.is_empty())
+            .collect();
+        sources.extend(refspecs.is_empty().then_some("HEAD"));
+        sources.extend(invocation.has(&PUSHES_ALL).then_some("*"));
+
+        // Any earlier command that does more than read may make a commit.
+        let may_change = self.effects.has_other_commands || self.effects.change_count > 0;
+        let worktree = self.workspace.worktree_at(directory);
+        for source in sources {
+            let commit = worktree.and_then(|(_, it)| it.commits.get(source));
+            let commit =
+                commit.filter(|it| it.len() <= 64 && it.bytes().all(|it| it.is_ascii_hexdigit()));
+            self.effects.commits.extend(commit.cloned());
+            if commit.is_none() || may_change {
+                self.effects.commits.insert(UNKNOWN_COMMIT.to_owned());
+            }
+        }
     }
 
     /// Judges a push that names no branch as if it named the current one.

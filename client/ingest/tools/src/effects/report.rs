@@ -61,6 +61,8 @@ pub(crate) struct LineEffects {
     /// The effects of commands that may be only the operands of another program.
     pub(crate) guessed: Option<Box<Self>>,
     pub(crate) outline: OutlineBuilder,
+    /// What its pushes send, as far as the hook has told.
+    pub(crate) commits: BTreeSet<String>,
 }
 
 impl LineEffects {

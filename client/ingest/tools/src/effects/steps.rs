@@ -70,8 +70,21 @@ impl Walker<'_> {
             return outer;
         }
 
-        let options = spec.deciding_options(invocation);
+        let mut options = spec.deciding_options(invocation);
         let subcommand = spec.subcommand(invocation);
+
+        // `git push origin :topic` deletes that branch.
+        let deletes = |word: &str| {
+            word.trim_start_matches('+')
+                .strip_prefix(':')
+                .is_some_and(|it| !it.is_empty())
+        };
+        if command.name == "git"
+            && invocation.texts().next() == Some("push")
+            && invocation.texts().any(deletes)
+        {
+            options.push("--delete".to_owned());
+        }
         for word in subcommand
             .into_iter()
             .chain(options.iter().map(String::as_str))

@@ -1,11 +1,11 @@
 //! Patterns over the options and operands of a command, such as `clean -f|--force !-n`.
 
+use proofline_format::matches_glob;
 use regex::Regex;
 use serde::Deserialize;
 use thiserror::Error;
 
 use super::invocation::{CommandOption, Invocation};
-use crate::glob::matches_glob;
 
 /// Only this many operands can be part of a subcommand.
 const SUBCOMMAND_WORDS_MAX: usize = 16;

@@ -1,9 +1,11 @@
 //! The git worktrees around a call, as its hook reports them.
 
+use std::collections::BTreeMap;
+
+use proofline_format::matches_glob;
 use serde::{Deserialize, Serialize};
 
 use super::{FilePath, Location, Workspace};
-use crate::glob::matches_glob;
 
 /// Each path of a call is compared with each worktree.
 const WORKTREES_MAX: usize = 256;
@@ -20,6 +22,10 @@ pub struct Worktree {
     pub(crate) branch: Option<String>,
     /// A merge, a rebase or the like has stopped there.
     pub(crate) in_conflict: bool,
+    /// Before a push: the commit of `HEAD`, and of each branch and tag that the call names. `*` has a
+    /// digest of all of them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) commits: BTreeMap<String, String>,
 }
 
 impl Workspace {
@@ -50,6 +56,10 @@ impl Workspace {
 
     pub(crate) fn has_worktrees(&self) -> bool {
         !self.worktrees.is_empty()
+    }
+
+    pub(crate) fn has_commits(&self) -> bool {
+        self.worktrees.iter().any(|(_, it)| !it.commits.is_empty())
     }
 
     /// Returns the innermost worktree around a path, with its root.

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use proofline_format::matches_glob;
 use serde::Deserialize;
 
 use super::{FilePath, Workspace};
-use crate::glob::matches_glob;
 
 /// Each removed path is compared with each folder. A hook reports no more.
 const FOLDERS_MAX: usize = 1_024;

@@ -75,14 +75,32 @@ impl Collector {
         proposal: &Proposal,
     ) -> Result<ProposalResult<AllowedAction>, ProposeError> {
         let until = Instant::now() + proposal.within;
-        let filtered = proposal
-            .filter(self.privacy.as_ref(), &self.signer.name().collector_id)
-            .await?;
+        loop {
+            let collector_id = &self.signer.name().collector_id;
+            let read = self
+                .tool_maps
+                .read(proposal, &self.client, collector_id, until);
+            let read = Box::pin(read).await?;
+            let read = read.filter(self.privacy.as_ref(), collector_id).await?;
 
-        let verdicts = self.propose_all(&[], &[&filtered], until, |_| true).await?;
-        verdicts
-            .and_then(|mut verdicts| verdicts.pop())
-            .ok_or(ProposeError::Late(proposal.within))
+            let verdicts = self.propose_all(&[], &[&read], until, |_| true).await?;
+            let verdict = verdicts
+                .and_then(|mut verdicts| verdicts.pop())
+                .ok_or(ProposeError::Late(proposal.within))?;
+            if self.tool_maps.is_stale(&read, &verdict).await {
+                continue;
+            }
+
+            let ProposalResult::Allowed(allowed) = verdict else {
+                return Ok(verdict);
+            };
+            let Some(refusal) = read.refusal(&allowed.decided) else {
+                return Ok(ProposalResult::Allowed(allowed));
+            };
+            let decided = allowed.decided.clone();
+            Box::pin(self.report(allowed, refusal)).await?;
+            return Ok(ProposalResult::Denied(decided));
+        }
     }
 
     /// Sends outcomes, and proposals that have passed the privacy filter, in one batch. Returns a
@@ -543,6 +561,7 @@ pub fn outcome_event(
         provenance: None,
         collector_memory: None,
         token_request: None,
+        tool_maps_digest: Vec::new(),
         ..intent
     });
 

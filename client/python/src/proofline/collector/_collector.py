@@ -172,20 +172,10 @@ class Collector:
         The tool maps read `arguments` as JSON. They are stored as content, and an
         approval covers exactly them. This waits for one for up to `wait_s`.
         """
-        content = {} if arguments is None else {ARGUMENTS: arguments}
-        item = self._item(intent, content, deduplicate=deduplicate)
         if not intent.HasField("action_intent"):
             raise InvalidEvent("the body of a proposal must be an ActionIntent")
 
-        deadline = Deadline(self._timeout_s)
-        filtered = self._filter.propose(item, deadline)
-        draft = _events.make_draft(filtered, content, self._signer)
-
-        # If it is abandoned, its outcome must fit into an event too.
-        unknown = ActionOutcome(status=event_pb2.OUTCOME_STATUS_UNKNOWN)
-        _events.check_limits(_events.outcome_event(draft.event, unknown))
-
-        decision = self._propose(draft, deadline)
+        decision = self._read_and_propose(intent, arguments, deduplicate=deduplicate)
         if decision.needs_approval and wait_s > 0:
             return self.wait_for_approval(decision, wait_s)
         return decision
@@ -203,8 +193,11 @@ class Collector:
             self._timeout_s,
         )
         if state == api_pb2.APPROVAL_STATE_GRANTED:
-            repeat = _events.repeat_intent(decision._draft)
-            decision = self._propose(repeat, Deadline(self._timeout_s))
+            draft = decision._draft
+            repeat = _events.repeat_intent(draft.stated or draft.event)
+            decision = self._read_and_propose(
+                repeat, draft.arguments, deduplicate=False
+            )
         return replace(decision, approval=state)
 
     def report(
@@ -335,6 +328,28 @@ class Collector:
             raise _pending("the events are", error) from error
 
         return self._complete(drafts, receipts, deadline)
+
+    def _read_and_propose(
+        self, intent: Event, arguments: str | bytes | None, *, deduplicate: bool
+    ) -> Decision:
+        """Has the tool maps read the call, and again if they change meanwhile."""
+        content = {} if arguments is None else {ARGUMENTS: arguments}
+        item = self._item(intent, content, deduplicate=deduplicate)
+        stated = Event.FromString(item.event)
+        unknown = ActionOutcome(status=event_pb2.OUTCOME_STATUS_UNKNOWN)
+
+        deadline = Deadline(self._timeout_s)
+        while True:
+            filtered = self._filter.propose(item, deadline)
+            draft = _events.make_draft(filtered, content, self._signer)
+
+            # If it is abandoned, its outcome must fit into an event too.
+            _events.check_limits(_events.outcome_event(draft.event, unknown))
+            try:
+                return self._propose(replace(draft, stated=stated), deadline)
+            except Rejected as error:
+                if error.receipts[0].rejection != "STALE_TOOL_MAPS":
+                    raise
 
     def _propose(self, draft: Draft, deadline: Deadline) -> Decision:
         if draft.event.deduplicate:

@@ -89,6 +89,8 @@ class Draft:
     """Of an intent, unredacted: the tool maps need them for its outcome."""
     unreadable: str = ""
     """What the tool maps cannot read in them."""
+    stated: Event | None = field(default=None, repr=False)
+    """Of a proposal: what its caller gave, to be read again after an approval."""
 
 
 def complete(event: Event) -> Event:
@@ -151,13 +153,13 @@ def copy_event(event: Event) -> Event:
     return copy
 
 
-def repeat_intent(draft: Draft) -> Draft:
+def repeat_intent(stated: Event) -> Event:
     """Returns the same action as a new event, to use an approval."""
-    event = copy_event(draft.event)
+    event = copy_event(stated)
     event.event_id = new_event_id()
     event.observed_unix_ns = time.time_ns()
     event.deduplicate = False
-    return replace(draft, event=event)
+    return event
 
 
 def outcome_event(intent: Event, outcome: ActionOutcome) -> Event:
@@ -172,6 +174,7 @@ def outcome_event(intent: Event, outcome: ActionOutcome) -> Event:
         "provenance",
         "collector_memory",
         "token_request",
+        "tool_maps_digest",
     ):
         event.ClearField(name)
     event.deduplicate = False

@@ -840,21 +840,23 @@ class FindEventsResponse(_message.Message):
     def __init__(self, indexes: _Optional[_Iterable[int]] = ..., apply_version: _Optional[int] = ..., whole_history: bool = ...) -> None: ...
 
 class GetSessionBindingRequest(_message.Message):
-    __slots__ = ("collector_id", "tenant_id", "session_id", "vantage", "agent_id")
+    __slots__ = ("collector_id", "tenant_id", "session_id", "vantage", "agent_id", "series")
     COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     VANTAGE_FIELD_NUMBER: _ClassVar[int]
     AGENT_ID_FIELD_NUMBER: _ClassVar[int]
+    SERIES_FIELD_NUMBER: _ClassVar[int]
     collector_id: str
     tenant_id: str
     session_id: str
     vantage: _event_pb2.Vantage
     agent_id: str
-    def __init__(self, collector_id: _Optional[str] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., vantage: _Optional[_Union[_event_pb2.Vantage, str]] = ..., agent_id: _Optional[str] = ...) -> None: ...
+    series: str
+    def __init__(self, collector_id: _Optional[str] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., vantage: _Optional[_Union[_event_pb2.Vantage, str]] = ..., agent_id: _Optional[str] = ..., series: _Optional[str] = ...) -> None: ...
 
 class GetSessionBindingResponse(_message.Message):
-    __slots__ = ("known", "initiator", "parent_session_id", "agent_id", "has_calls", "project", "purpose_id", "project_path", "agent_known")
+    __slots__ = ("known", "initiator", "parent_session_id", "agent_id", "has_calls", "project", "purpose_id", "project_path", "agent_known", "current_session_id", "current_until_unix_ns")
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     INITIATOR_FIELD_NUMBER: _ClassVar[int]
     PARENT_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
@@ -864,6 +866,8 @@ class GetSessionBindingResponse(_message.Message):
     PURPOSE_ID_FIELD_NUMBER: _ClassVar[int]
     PROJECT_PATH_FIELD_NUMBER: _ClassVar[int]
     AGENT_KNOWN_FIELD_NUMBER: _ClassVar[int]
+    CURRENT_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    CURRENT_UNTIL_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     known: bool
     initiator: _event_pb2.Principal
     parent_session_id: str
@@ -873,7 +877,9 @@ class GetSessionBindingResponse(_message.Message):
     purpose_id: str
     project_path: bytes
     agent_known: bool
-    def __init__(self, known: bool = ..., initiator: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., parent_session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., has_calls: bool = ..., project: _Optional[bytes] = ..., purpose_id: _Optional[str] = ..., project_path: _Optional[bytes] = ..., agent_known: bool = ...) -> None: ...
+    current_session_id: str
+    current_until_unix_ns: int
+    def __init__(self, known: bool = ..., initiator: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., parent_session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., has_calls: bool = ..., project: _Optional[bytes] = ..., purpose_id: _Optional[str] = ..., project_path: _Optional[bytes] = ..., agent_known: bool = ..., current_session_id: _Optional[str] = ..., current_until_unix_ns: _Optional[int] = ...) -> None: ...
 
 class ListErasuresRequest(_message.Message):
     __slots__ = ("collector_id", "after")
@@ -1228,16 +1234,18 @@ class ListCollectorsResponse(_message.Message):
     def __init__(self, collectors: _Optional[_Iterable[_Union[CollectorSummary, _Mapping]]] = ..., next_after: _Optional[str] = ...) -> None: ...
 
 class CollectorSummary(_message.Message):
-    __slots__ = ("registration", "valid_from_index", "revoked_at_index", "privacy_check")
+    __slots__ = ("registration", "valid_from_index", "revoked_at_index", "privacy_check", "map_exempt")
     REGISTRATION_FIELD_NUMBER: _ClassVar[int]
     VALID_FROM_INDEX_FIELD_NUMBER: _ClassVar[int]
     REVOKED_AT_INDEX_FIELD_NUMBER: _ClassVar[int]
     PRIVACY_CHECK_FIELD_NUMBER: _ClassVar[int]
+    MAP_EXEMPT_FIELD_NUMBER: _ClassVar[int]
     registration: _entry_pb2.RegisterCollector
     valid_from_index: int
     revoked_at_index: int
     privacy_check: bool
-    def __init__(self, registration: _Optional[_Union[_entry_pb2.RegisterCollector, _Mapping]] = ..., valid_from_index: _Optional[int] = ..., revoked_at_index: _Optional[int] = ..., privacy_check: bool = ...) -> None: ...
+    map_exempt: bool
+    def __init__(self, registration: _Optional[_Union[_entry_pb2.RegisterCollector, _Mapping]] = ..., valid_from_index: _Optional[int] = ..., revoked_at_index: _Optional[int] = ..., privacy_check: bool = ..., map_exempt: bool = ...) -> None: ...
 
 class ListOperatorsRequest(_message.Message):
     __slots__ = ("after_operator_id", "page_size")

@@ -102,6 +102,7 @@ class RejectionReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REJECTION_REASON_STALE_MEMORY: _ClassVar[RejectionReason]
     REJECTION_REASON_ID_REUSED: _ClassVar[RejectionReason]
     REJECTION_REASON_PRIVATE_DATA: _ClassVar[RejectionReason]
+    REJECTION_REASON_STALE_TOOL_MAPS: _ClassVar[RejectionReason]
 
 class TokenAlgorithm(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -205,6 +206,7 @@ REJECTION_REASON_DUPLICATE: RejectionReason
 REJECTION_REASON_STALE_MEMORY: RejectionReason
 REJECTION_REASON_ID_REUSED: RejectionReason
 REJECTION_REASON_PRIVATE_DATA: RejectionReason
+REJECTION_REASON_STALE_TOOL_MAPS: RejectionReason
 TOKEN_ALGORITHM_UNSPECIFIED: TokenAlgorithm
 TOKEN_ALGORITHM_ES256: TokenAlgorithm
 TOKEN_ALGORITHM_RS256: TokenAlgorithm
@@ -775,7 +777,7 @@ class CommandSignature(_message.Message):
     def __init__(self, operator_id: _Optional[str] = ..., public_key: _Optional[bytes] = ..., signature: _Optional[bytes] = ..., passkey: _Optional[_Union[_passkey_pb2.PasskeyAssertion, _Mapping]] = ...) -> None: ...
 
 class Command(_message.Message):
-    __slots__ = ("register_collector", "revoke_collector", "register_agent", "revoke_agent", "register_operator", "revoke_operator", "grant_role", "revoke_role", "register_node", "retire_node", "seal_session", "contain", "release", "register_outlet", "remove_outlet", "resume_outlet", "verify_outlet", "register_passkey", "revoke_passkey", "activate_rules", "declare_purpose", "resolve_approval", "withdraw_approval", "pin_tool", "stage_rules", "activate_exceptions", "register_server", "change_agent_state", "open_incident", "advance_incident", "place_hold", "release_hold", "sign_off_review", "register_token_key", "revoke_token_key", "change_pseudonym_keys", "set_privacy_check", "erase_subject", "set_retention", "erase_payloads", "withdraw_erasure", "raise_apply_version", "end_log", "confirm_recovery")
+    __slots__ = ("register_collector", "revoke_collector", "register_agent", "revoke_agent", "register_operator", "revoke_operator", "grant_role", "revoke_role", "register_node", "retire_node", "seal_session", "contain", "release", "register_outlet", "remove_outlet", "resume_outlet", "verify_outlet", "register_passkey", "revoke_passkey", "activate_rules", "declare_purpose", "resolve_approval", "withdraw_approval", "pin_tool", "stage_rules", "activate_exceptions", "register_server", "change_agent_state", "open_incident", "advance_incident", "place_hold", "release_hold", "sign_off_review", "register_token_key", "revoke_token_key", "change_pseudonym_keys", "set_privacy_check", "set_map_exemption", "erase_subject", "set_retention", "erase_payloads", "withdraw_erasure", "raise_apply_version", "end_log", "confirm_recovery")
     REGISTER_COLLECTOR_FIELD_NUMBER: _ClassVar[int]
     REVOKE_COLLECTOR_FIELD_NUMBER: _ClassVar[int]
     REGISTER_AGENT_FIELD_NUMBER: _ClassVar[int]
@@ -813,6 +815,7 @@ class Command(_message.Message):
     REVOKE_TOKEN_KEY_FIELD_NUMBER: _ClassVar[int]
     CHANGE_PSEUDONYM_KEYS_FIELD_NUMBER: _ClassVar[int]
     SET_PRIVACY_CHECK_FIELD_NUMBER: _ClassVar[int]
+    SET_MAP_EXEMPTION_FIELD_NUMBER: _ClassVar[int]
     ERASE_SUBJECT_FIELD_NUMBER: _ClassVar[int]
     SET_RETENTION_FIELD_NUMBER: _ClassVar[int]
     ERASE_PAYLOADS_FIELD_NUMBER: _ClassVar[int]
@@ -857,6 +860,7 @@ class Command(_message.Message):
     revoke_token_key: RevokeTokenKey
     change_pseudonym_keys: ChangePseudonymKeys
     set_privacy_check: SetPrivacyCheck
+    set_map_exemption: SetMapExemption
     erase_subject: _payload_pb2.EraseSubject
     set_retention: _payload_pb2.SetRetention
     erase_payloads: _payload_pb2.ErasePayloads
@@ -864,7 +868,7 @@ class Command(_message.Message):
     raise_apply_version: RaiseApplyVersion
     end_log: EndLog
     confirm_recovery: ConfirmRecovery
-    def __init__(self, register_collector: _Optional[_Union[RegisterCollector, _Mapping]] = ..., revoke_collector: _Optional[_Union[RevokeCollector, _Mapping]] = ..., register_agent: _Optional[_Union[RegisterAgent, _Mapping]] = ..., revoke_agent: _Optional[_Union[RevokeAgent, _Mapping]] = ..., register_operator: _Optional[_Union[RegisterOperator, _Mapping]] = ..., revoke_operator: _Optional[_Union[RevokeOperator, _Mapping]] = ..., grant_role: _Optional[_Union[GrantRole, _Mapping]] = ..., revoke_role: _Optional[_Union[RevokeRole, _Mapping]] = ..., register_node: _Optional[_Union[RegisterNode, _Mapping]] = ..., retire_node: _Optional[_Union[RetireNode, _Mapping]] = ..., seal_session: _Optional[_Union[SealSession, _Mapping]] = ..., contain: _Optional[_Union[_containment_pb2.Contain, _Mapping]] = ..., release: _Optional[_Union[_containment_pb2.Release, _Mapping]] = ..., register_outlet: _Optional[_Union[_outlet_pb2.RegisterOutlet, _Mapping]] = ..., remove_outlet: _Optional[_Union[_outlet_pb2.RemoveOutlet, _Mapping]] = ..., resume_outlet: _Optional[_Union[_outlet_pb2.ResumeOutlet, _Mapping]] = ..., verify_outlet: _Optional[_Union[_outlet_pb2.VerifyOutlet, _Mapping]] = ..., register_passkey: _Optional[_Union[_passkey_pb2.RegisterPasskey, _Mapping]] = ..., revoke_passkey: _Optional[_Union[_passkey_pb2.RevokePasskey, _Mapping]] = ..., activate_rules: _Optional[_Union[ActivateRules, _Mapping]] = ..., declare_purpose: _Optional[_Union[DeclarePurpose, _Mapping]] = ..., resolve_approval: _Optional[_Union[ResolveApproval, _Mapping]] = ..., withdraw_approval: _Optional[_Union[WithdrawApproval, _Mapping]] = ..., pin_tool: _Optional[_Union[PinTool, _Mapping]] = ..., stage_rules: _Optional[_Union[StageRules, _Mapping]] = ..., activate_exceptions: _Optional[_Union[ActivateExceptions, _Mapping]] = ..., register_server: _Optional[_Union[RegisterServer, _Mapping]] = ..., change_agent_state: _Optional[_Union[ChangeAgentState, _Mapping]] = ..., open_incident: _Optional[_Union[OpenIncident, _Mapping]] = ..., advance_incident: _Optional[_Union[AdvanceIncident, _Mapping]] = ..., place_hold: _Optional[_Union[PlaceHold, _Mapping]] = ..., release_hold: _Optional[_Union[ReleaseHold, _Mapping]] = ..., sign_off_review: _Optional[_Union[SignOffReview, _Mapping]] = ..., register_token_key: _Optional[_Union[RegisterTokenKey, _Mapping]] = ..., revoke_token_key: _Optional[_Union[RevokeTokenKey, _Mapping]] = ..., change_pseudonym_keys: _Optional[_Union[ChangePseudonymKeys, _Mapping]] = ..., set_privacy_check: _Optional[_Union[SetPrivacyCheck, _Mapping]] = ..., erase_subject: _Optional[_Union[_payload_pb2.EraseSubject, _Mapping]] = ..., set_retention: _Optional[_Union[_payload_pb2.SetRetention, _Mapping]] = ..., erase_payloads: _Optional[_Union[_payload_pb2.ErasePayloads, _Mapping]] = ..., withdraw_erasure: _Optional[_Union[_payload_pb2.WithdrawErasure, _Mapping]] = ..., raise_apply_version: _Optional[_Union[RaiseApplyVersion, _Mapping]] = ..., end_log: _Optional[_Union[EndLog, _Mapping]] = ..., confirm_recovery: _Optional[_Union[ConfirmRecovery, _Mapping]] = ...) -> None: ...
+    def __init__(self, register_collector: _Optional[_Union[RegisterCollector, _Mapping]] = ..., revoke_collector: _Optional[_Union[RevokeCollector, _Mapping]] = ..., register_agent: _Optional[_Union[RegisterAgent, _Mapping]] = ..., revoke_agent: _Optional[_Union[RevokeAgent, _Mapping]] = ..., register_operator: _Optional[_Union[RegisterOperator, _Mapping]] = ..., revoke_operator: _Optional[_Union[RevokeOperator, _Mapping]] = ..., grant_role: _Optional[_Union[GrantRole, _Mapping]] = ..., revoke_role: _Optional[_Union[RevokeRole, _Mapping]] = ..., register_node: _Optional[_Union[RegisterNode, _Mapping]] = ..., retire_node: _Optional[_Union[RetireNode, _Mapping]] = ..., seal_session: _Optional[_Union[SealSession, _Mapping]] = ..., contain: _Optional[_Union[_containment_pb2.Contain, _Mapping]] = ..., release: _Optional[_Union[_containment_pb2.Release, _Mapping]] = ..., register_outlet: _Optional[_Union[_outlet_pb2.RegisterOutlet, _Mapping]] = ..., remove_outlet: _Optional[_Union[_outlet_pb2.RemoveOutlet, _Mapping]] = ..., resume_outlet: _Optional[_Union[_outlet_pb2.ResumeOutlet, _Mapping]] = ..., verify_outlet: _Optional[_Union[_outlet_pb2.VerifyOutlet, _Mapping]] = ..., register_passkey: _Optional[_Union[_passkey_pb2.RegisterPasskey, _Mapping]] = ..., revoke_passkey: _Optional[_Union[_passkey_pb2.RevokePasskey, _Mapping]] = ..., activate_rules: _Optional[_Union[ActivateRules, _Mapping]] = ..., declare_purpose: _Optional[_Union[DeclarePurpose, _Mapping]] = ..., resolve_approval: _Optional[_Union[ResolveApproval, _Mapping]] = ..., withdraw_approval: _Optional[_Union[WithdrawApproval, _Mapping]] = ..., pin_tool: _Optional[_Union[PinTool, _Mapping]] = ..., stage_rules: _Optional[_Union[StageRules, _Mapping]] = ..., activate_exceptions: _Optional[_Union[ActivateExceptions, _Mapping]] = ..., register_server: _Optional[_Union[RegisterServer, _Mapping]] = ..., change_agent_state: _Optional[_Union[ChangeAgentState, _Mapping]] = ..., open_incident: _Optional[_Union[OpenIncident, _Mapping]] = ..., advance_incident: _Optional[_Union[AdvanceIncident, _Mapping]] = ..., place_hold: _Optional[_Union[PlaceHold, _Mapping]] = ..., release_hold: _Optional[_Union[ReleaseHold, _Mapping]] = ..., sign_off_review: _Optional[_Union[SignOffReview, _Mapping]] = ..., register_token_key: _Optional[_Union[RegisterTokenKey, _Mapping]] = ..., revoke_token_key: _Optional[_Union[RevokeTokenKey, _Mapping]] = ..., change_pseudonym_keys: _Optional[_Union[ChangePseudonymKeys, _Mapping]] = ..., set_privacy_check: _Optional[_Union[SetPrivacyCheck, _Mapping]] = ..., set_map_exemption: _Optional[_Union[SetMapExemption, _Mapping]] = ..., erase_subject: _Optional[_Union[_payload_pb2.EraseSubject, _Mapping]] = ..., set_retention: _Optional[_Union[_payload_pb2.SetRetention, _Mapping]] = ..., erase_payloads: _Optional[_Union[_payload_pb2.ErasePayloads, _Mapping]] = ..., withdraw_erasure: _Optional[_Union[_payload_pb2.WithdrawErasure, _Mapping]] = ..., raise_apply_version: _Optional[_Union[RaiseApplyVersion, _Mapping]] = ..., end_log: _Optional[_Union[EndLog, _Mapping]] = ..., confirm_recovery: _Optional[_Union[ConfirmRecovery, _Mapping]] = ...) -> None: ...
 
 class RaiseApplyVersion(_message.Message):
     __slots__ = ("to", "reason")
@@ -909,6 +913,18 @@ class SetPrivacyCheck(_message.Message):
     enabled: bool
     reason: str
     def __init__(self, tenant_id: _Optional[str] = ..., collector_id: _Optional[str] = ..., enabled: bool = ..., reason: _Optional[str] = ...) -> None: ...
+
+class SetMapExemption(_message.Message):
+    __slots__ = ("tenant_id", "collector_id", "exempt", "reason")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    EXEMPT_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    collector_id: str
+    exempt: bool
+    reason: str
+    def __init__(self, tenant_id: _Optional[str] = ..., collector_id: _Optional[str] = ..., exempt: bool = ..., reason: _Optional[str] = ...) -> None: ...
 
 class ChangePseudonymKeys(_message.Message):
     __slots__ = ("tenant_id", "add", "retire", "reason")

@@ -120,6 +120,7 @@ impl OutcomeRecorder {
             observed_unix_ns: clock::now_unix_ns(),
             unasked: self.sessions.shares_calls(),
             can_confirm: false,
+            tool_maps_digest: Vec::new(),
             request: request("intent")?,
             payloads: Vec::new(),
             collector_memory: pending.event.collector_memory.map(without_claim),

@@ -225,10 +225,11 @@ impl OutcomeRecorder {
         effects: CallEffects,
     ) -> Result<(v1::ActionOutcome, BTreeSet<String>), Fault> {
         let status = v1::OutcomeStatus::from(report.status);
+        let effects = effects.with_stated_records(report.records);
         let outcome = v1::ActionOutcome {
             status: status.into(),
             error_type: report.error_type.clone(),
-            records: report.records.max(effects.records),
+            records: effects.records,
             bytes_in: report.bytes_in,
             bytes_out: report.bytes_out,
             duration_ms: report.duration_ms,

@@ -72,6 +72,7 @@ pub(super) fn request_of(
         turn: call.turn(),
         model: call.model(),
         tool: call.tool_name.unwrap_or_default(),
+        tool_alias: None,
         call_id: call.tool_use_id.unwrap_or(id),
         arguments: call.tool_input,
         arguments_digest: None,

@@ -15,7 +15,10 @@ use prost::Message;
 use serde_json::Value;
 
 use super::{
-    client::McpClient, message::McpCall, outcome::CallProgress, streamable::client_from_headers,
+    client::McpClient,
+    message::{McpCall, case_error, members},
+    outcome::CallProgress,
+    streamable::client_from_headers,
 };
 use crate::{
     identity::caller::RequestOrigin,
@@ -160,6 +163,9 @@ async fn check_request(
         return Ok(CheckResult::pass());
     }
     let params: Value = read(&request.mcp_request)?;
+    if let Some(why) = case_error(members(&params)) {
+        return Ok(CheckResult::refused(why));
+    }
     let call = McpCall::read(&request.method, &params).ok_or_else(|| {
         ApiError::invalid("mcp_request", "the call names nothing to call or to read")
     })?;

@@ -32,9 +32,7 @@ pub(super) struct McpClient {
     pub(super) purpose: Option<String>,
     /// The agent's session, if the client names it.
     pub(super) named_session: Option<String>,
-    /// The session of the connection. Stateless clients over HTTP have none.
-    pub(super) session: Option<String>,
-    /// Clients number their calls, each connection anew.
+    /// Clients number their calls, each connection anew. Over stdio it also names the session.
     pub(super) connection: String,
     /// The revision that requests name, which they do since 2026.
     pub(super) protocol: OnceLock<String>,
@@ -82,8 +80,8 @@ impl McpClient {
         }
     }
 
-    /// Returns the session of a request with this `_meta`: the one that the client names, or else
-    /// that of its trace or its connection.
+    /// Returns the session of a request with this `_meta`: the one that the client names, if any.
+    /// Over HTTP, a new connection or trace must not reset a limit, so neither begins a session.
     pub(super) async fn session_of(&self, meta: &Value) -> Result<String, String> {
         let named = self
             .named_session
@@ -93,37 +91,38 @@ impl McpClient {
             return Ok(named.to_owned());
         }
 
-        // Since the revisions of 2026 a connection is not a conversation, so a trace takes
-        // precedence over it. Only requests of those revisions name their protocol.
-        let trace = trace_id(meta);
-        if let Some(session) = &self.session
-            && (trace.is_none() || self.protocol.get().is_none())
-        {
-            return Ok(session.clone());
+        // Since the revisions of 2026 a connection is not a conversation, so over stdio a trace
+        // takes precedence. Only requests of those revisions name their protocol.
+        let trace = trace_id(meta).filter(|_| self.protocol.get().is_some());
+        if matches!(self.ledger, LedgerHandle::Remote(_)) && trace.is_none() {
+            return Ok(format!("mcp-{}", self.connection));
         }
 
         let identity = self.ledger.identity().await?;
         let agent = self.agent.as_ref().unwrap_or(&identity.agent);
         let subject = self.subject.as_ref().unwrap_or(&identity.subject);
 
-        match (trace, &self.ledger) {
-            (None, LedgerHandle::InProcess(tenant, _)) => {
-                let policy = &tenant.storage.content.policy;
-                let owner = policy
-                    .keyed_digest(
-                        tenant.id(),
-                        &["mcp session", &identity.caller, agent, subject],
-                    )
-                    .map_err(|error| error.to_string())?;
+        match &self.ledger {
+            LedgerHandle::InProcess(tenant, caller) => {
+                let agent = caller
+                    .agent(self.agent.as_deref())
+                    .map_err(|it| it.message)?;
+                let purpose = self.purpose.as_deref().or(caller.default_purpose());
+                let owner = [
+                    caller.name(),
+                    &agent.agent_id,
+                    subject,
+                    purpose.unwrap_or_default(),
+                ];
                 tenant
                     .sessions
-                    .of_stateless_client(&owner)
+                    .current_of(owner)
                     .await
-                    .map_err(|fault| fault.message)
+                    .map_err(|it| it.message)
             }
             // Anybody can name a trace, so it leads to another session for every caller, agent and
             // person.
-            (trace, _) => {
+            LedgerHandle::Remote(_) => {
                 let digest =
                     Sha256::digest(json!([identity.caller, agent, subject, trace]).to_string());
                 Ok(format!("mcp-trace-{}", hex::encode(digest.split_at(16).0)))
@@ -186,9 +185,8 @@ impl McpClient {
             .flat_map(|members| members.keys())
             .collect();
 
-        // A server is recorded once for each session, and again if its identity changes.
-        let session = self.named_session.as_ref().or(self.session.as_ref());
-        let key = self.scoped(&json!([self.agent, self.subject, session]).to_string());
+        // A server is recorded once for each client, and again if its identity changes.
+        let key = self.scoped(&json!([self.agent, self.subject, self.named_session]).to_string());
         let digest = Sha256::digest(json!([name, version, protocol]).to_string()).into();
 
         let body = json!({

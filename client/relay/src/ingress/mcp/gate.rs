@@ -53,7 +53,7 @@ pub(super) struct CallGate {
 impl CallGate {
     /// Decides what to do with a client's message. Only calls wait for the ledger.
     pub(super) async fn decide(&self, client: &McpClient, sent: &[u8]) -> GateDecision {
-        let unreadable = |code, why| {
+        let unreadable = |code, why: &str| {
             GateDecision::Unreadable(error(&salvage_id(sent).unwrap_or_default(), code, why))
         };
 
@@ -63,6 +63,9 @@ impl CallGate {
                 "this message cannot be read, so it was not sent to the server",
             );
         };
+        if let Some(why) = messages.iter().find_map(JsonRpcMessage::case_error) {
+            return unreadable(INVALID_REQUEST, &why);
+        }
         if messages
             .iter()
             .any(|message| message.is_call() && message.call().is_none())

@@ -1,7 +1,10 @@
 //! Parses the MCP messages that the proxies inspect, and builds the responses that they send in a
 //! server's stead.
 
-use serde::Deserialize;
+use std::collections::BTreeMap;
+
+use proofline_tools::differs_only_in_case;
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json};
 
 use crate::protocol::{
@@ -32,6 +35,41 @@ pub(super) struct JsonRpcMessage {
     pub(super) params: Value,
     pub(super) result: Option<Value>,
     pub(super) error: Option<Value>,
+    #[serde(flatten)]
+    others: BTreeMap<String, IgnoredAny>,
+}
+
+/// The members that decide what a message calls, at its top level and in its `params`.
+const KNOWN_MEMBERS: [&str; 10] = [
+    "_meta",
+    "arguments",
+    "id",
+    "inputResponses",
+    "method",
+    "name",
+    "params",
+    "requestState",
+    "task",
+    "uri",
+];
+
+/// Says why a message is refused that has a known member in another letter case. Some servers ignore
+/// case, and would run another call than the one that was judged.
+pub(super) fn case_error<'a>(mut members: impl Iterator<Item = &'a String>) -> Option<String> {
+    members.find_map(|member| {
+        let known = KNOWN_MEMBERS
+            .iter()
+            .find(|known| differs_only_in_case(member, known))?;
+        Some(format!("the member {member:?} must be written {known:?}"))
+    })
+}
+
+/// Returns the names of an object's members.
+pub(super) fn members(object: &Value) -> impl Iterator<Item = &String> {
+    object
+        .as_object()
+        .into_iter()
+        .flat_map(serde_json::Map::keys)
 }
 
 /// The messages of one line or body: one, a batch, or none.
@@ -168,6 +206,12 @@ impl<'a> McpCall<'a> {
 }
 
 impl JsonRpcMessage {
+    /// See [`case_error`]. Only a call has `params` that the proxy relies on.
+    pub(super) fn case_error(&self) -> Option<String> {
+        let of_params = members(&self.params).filter(|_| self.is_call());
+        case_error(self.others.keys().chain(of_params))
+    }
+
     pub(super) fn is_call(&self) -> bool {
         self.method.as_deref().is_some_and(McpCall::is_call)
     }

@@ -91,7 +91,6 @@ pub async fn mcp(arguments: McpArguments) -> Result<ExitCode> {
             .to_string_lossy()
             .into_owned()
     };
-    let connection = uuid::Uuid::now_v7().to_string();
     let mcp_client = McpClient {
         ledger: LedgerHandle::remote(remote),
         server: arguments.name.clone().unwrap_or_else(program_name),
@@ -100,8 +99,7 @@ pub async fn mcp(arguments: McpArguments) -> Result<ExitCode> {
         subject: arguments.subject.clone(),
         purpose: arguments.purpose.clone(),
         named_session: arguments.session.clone().filter(|id| !id.is_empty()),
-        session: Some(format!("mcp-{connection}")),
-        connection,
+        connection: uuid::Uuid::now_v7().to_string(),
         protocol: OnceLock::new(),
     };
 

@@ -21,7 +21,6 @@ use axum::{
 use futures::{StreamExt as _, stream};
 use proofline_http::{Destination, Roots};
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
 
 use super::{
     client::{McpClient, STREAMABLE_HTTP},
@@ -411,28 +410,23 @@ pub(super) fn client_from_headers(
     transport: &'static str,
     header: impl Fn(&str) -> Option<String>,
 ) -> McpClient {
-    let agent = header(AGENT);
-    let connection = header(MCP_SESSION);
+    // A caller with one fixed person is no gateway, and must not be refused for another's headers.
+    let is_gateway = caller.subjects().len() > 1 || caller.default_subject().is_none();
+    let identity =
+        |own, of_gateway| header(own).or_else(|| header(of_gateway).filter(|_| is_gateway));
 
     McpClient {
-        ledger: LedgerHandle::InProcess(tenant, caller),
         server: server.to_owned(),
         transport,
-        agent,
-        subject: header(SUBJECT),
+        agent: identity(AGENT, "x-litellm-agent-id"),
+        subject: identity(SUBJECT, "x-litellm-end-user-id"),
         purpose: header(PURPOSE),
-        named_session: header(SESSION),
-        session: connection.as_deref().map(session_of),
+        named_session: identity(SESSION, "x-litellm-session-id"),
         // Without one, an answer comes as the answer to its request, and nowhere else.
-        connection: connection.unwrap_or_else(|| uuid::Uuid::now_v7().to_string()),
+        connection: header(MCP_SESSION).unwrap_or_else(|| uuid::Uuid::now_v7().to_string()),
         protocol: OnceLock::new(),
+        ledger: LedgerHandle::InProcess(tenant, caller),
     }
-}
-
-/// Names a session after the digest of a connection's id. The id itself would let everybody who
-/// reads the log use the connection.
-fn session_of(connection: &str) -> String {
-    format!("mcp-{}", hex::encode(Sha256::digest(connection)))
 }
 
 fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
@@ -473,15 +467,6 @@ impl ResponseTap {
             self.parser = BodyParser::Events(SseParser::default());
         } else if has_type("application/json") {
             self.parser = BodyParser::Whole(Vec::new());
-        }
-
-        // The first answer of a connection names it.
-        if let Some(id) = answer
-            .headers()
-            .get(MCP_SESSION)
-            .and_then(|value| value.to_str().ok())
-        {
-            self.client.session = Some(session_of(id));
         }
 
         if !answer.status().is_success() {

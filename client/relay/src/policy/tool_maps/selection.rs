@@ -78,8 +78,12 @@ impl ToolMaps {
         self.selection().has(name)
     }
 
-    /// Names the activated maps that do not apply. An agent's map always applies to its hooks.
+    /// Names the maps, or their parts, that do not apply. An agent's map always applies to its hooks.
     pub(crate) fn ignored_warning(&self) -> Option<String> {
+        if self.active().is_enforced() {
+            return self.active().overruled_warning();
+        }
+
         let mut ignored = self.activated.lock().clone();
         let selection = self.selection();
         ignored.retain(|name| {

@@ -142,6 +142,9 @@ async fn check_rules(to: u32, connection: &Connection) -> Result<Vec<String>> {
 
     let maps = active.bundled_maps();
     warnings.extend(ToolMap::shipped_names().filter_map(|name| check_map(name, &maps)));
+    if Feature::MapsInForce.is_in(to) && !Feature::MapsInForce.is_in(active.apply_version) {
+        warnings.extend(check_maps_in_force(&maps, connection).await?);
+    }
 
     for (feature, facts, change) in CHANGED_FACTS {
         if feature.is_in(to) && !feature.is_in(active.apply_version) {
@@ -212,4 +215,49 @@ fn check_map(name: &str, files: &[BundleFile]) -> Option<String> {
              upgrade the relays, then give `--add --tools {name}` to `proofline rules activate`"
         )
     })
+}
+
+/// Names the maps whose amounts become unreadable, and the collectors that get no more ALLOW.
+async fn check_maps_in_force(maps: &[BundleFile], connection: &Connection) -> Result<Vec<String>> {
+    let mut warnings = Vec::from_iter(maps.iter().filter_map(|file| {
+        let problem = file.text.parse::<ToolMap>().ok()?.missing_units()?;
+        Some(format!(
+            "calls will be unreadable by the tool map {}: {problem}",
+            file.name
+        ))
+    }));
+    if maps.is_empty() {
+        return Ok(warnings);
+    }
+
+    let clients = connection
+        .client
+        .send(&v1::ClusterStatusRequest {})
+        .await?
+        .clients;
+    let names_its_maps = |collector: &v1::RegisterCollector| {
+        let mut own = clients
+            .iter()
+            .filter(|it| it.spiffe_id == collector.spiffe_id)
+            .peekable();
+        own.peek().is_some() && own.all(|it| Feature::MapsInForce.is_in(it.apply_version_known))
+    };
+    let collectors = views::collector::list(None, connection)
+        .await?
+        .value
+        .collectors;
+    let active = collectors.iter().filter(|it| it.revoked_at_index == 0);
+    let older = active
+        .filter_map(|it| it.registration.as_ref())
+        .filter(|it| !names_its_maps(it));
+
+    warnings.extend(older.map(|collector| {
+        format!(
+            "collector {0} is not known to use the activated tool maps, so none of its calls may be \
+             allowed. Upgrade it. If it states its intents itself, run after the upgrade: proofline \
+             access collector map-exemption {0} on --tenant {1} --reason REASON",
+            collector.collector_id, collector.tenant_id
+        )
+    }));
+    Ok(warnings)
 }

@@ -59,7 +59,6 @@ fn speaker(relay: &str) -> McpClient {
         purpose: None,
         agent: None,
         named_session: None,
-        session: Some("mcp-1".to_owned()),
         connection: "1".to_owned(),
         protocol: OnceLock::new(),
     }
