@@ -134,6 +134,9 @@ browser: build wasm #- test the console and proofline-verify.html in Chromium
 mcp: setup build #+ test the MCP proxies with the official conformance suite and SDKs
 	PROOFLINE_CACHE=$(CACHE) client/relay/tests/mcp/run.sh $(CARGO_TARGET_DIR)/debug
 
+gateways: build #+ block MCP calls through LiteLLM and ContextForge, with the settings of the guide
+	PROOFLINE_CACHE=$(CACHE) client/relay/tests/gateways/run.sh $(CARGO_TARGET_DIR)/debug
+
 tokens: build #+ exchange access tokens at Vault for users of PostgreSQL, and send them to an MCP server; needs micromamba
 	PROOFLINE_CACHE=$(CACHE) client/relay/tests/tokens/run.sh $(CARGO_TARGET_DIR)/debug
 

@@ -144,6 +144,13 @@ async fn check_rules(to: u32, connection: &Connection) -> Result<Vec<String>> {
     warnings.extend(ToolMap::shipped_names().filter_map(|name| check_map(name, &maps)));
     if Feature::MapsInForce.is_in(to) && !Feature::MapsInForce.is_in(active.apply_version) {
         warnings.extend(check_maps_in_force(&maps, connection).await?);
+        if maps.is_empty() && set.rule("code-destroys").is_some() {
+            warnings.push(
+                "the pack coding-agents is active without its tool maps. After the upgrade, add \
+                 them with `proofline rules activate coding-agents --add --reason upgrade`"
+                    .to_owned(),
+            );
+        }
     }
 
     for (feature, facts, change) in CHANGED_FACTS {
