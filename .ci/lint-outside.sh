@@ -15,8 +15,8 @@ done
 "$ruff" format --no-cache --check ../../client/conformance ../e2e/year ../kit/releases
 
 # Its types need its libraries, so its own script checks them.
-"$ruff" check --no-cache ../../client/relay/tests/tokens
-"$ruff" format --no-cache --check ../../client/relay/tests/tokens
+"$ruff" check --no-cache ../../client/relay/tests/{gateways,tokens}
+"$ruff" format --no-cache --check ../../client/relay/tests/{gateways,tokens}
 
 cd receivers
 tools="$(../../../.ci/npm-tools.sh)"

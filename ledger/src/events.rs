@@ -16,4 +16,3 @@ pub(crate) mod notices;
 mod quota;
 mod requests;
 pub(crate) mod tokens;
-pub(crate) mod tool_maps;

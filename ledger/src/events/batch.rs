@@ -8,6 +8,7 @@
 pub(crate) mod collector;
 mod occupied;
 mod openings;
+mod tool_maps;
 
 use std::borrow::Cow;
 
@@ -20,6 +21,7 @@ use collector::{
 };
 use occupied::{first_receipt, record_equivocation};
 use openings::{original_response, remember_opening};
+use tool_maps::MapReading;
 
 use super::requests::{self, RequestMatch};
 use crate::commands::containment;
@@ -34,7 +36,6 @@ use crate::events::loss_reports;
 use crate::events::notices;
 use crate::events::quota;
 use crate::events::tokens;
-use crate::events::tool_maps::{self, MapReading};
 use crate::ids::{EntryIndex, Epoch, Sequence};
 use crate::model::apply_error::ApplyError;
 use crate::model::event::{EventRejection, ParsedEvent};

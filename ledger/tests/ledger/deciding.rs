@@ -56,7 +56,7 @@ pub fn replayed(world: &World) {
     );
 }
 
-fn one(world: &mut World, collector: &mut Collector, event: v1::Event) -> v1::EventReceipt {
+pub fn one(world: &mut World, collector: &mut Collector, event: v1::Event) -> v1::EventReceipt {
     collector
         .append(world, vec![event])
         .unwrap()

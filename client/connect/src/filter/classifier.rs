@@ -69,11 +69,12 @@ impl Classifier {
         // A report waits in the journal, and must not be rejected when the maps change meanwhile.
         if step == FilterStep::Propose {
             event.tool_maps_digest.clone_from(&maps.selection().digest);
-            match read {
-                Err(problem @ UnreadCall::NotJson) => bail!(problem),
-                Err(problem) => item.unreadable = problem.to_string(),
-                Ok(()) => (),
-            }
+        }
+
+        match read {
+            Err(problem @ UnreadCall::NotJson) if step == FilterStep::Propose => bail!(problem),
+            Err(UnreadCall::NotJson) | Ok(()) => (),
+            Err(problem) => item.unreadable = problem.to_string(),
         }
         Ok(())
     }

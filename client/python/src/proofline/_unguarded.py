@@ -9,7 +9,7 @@ from typing import Any
 
 
 class Unguarded(RuntimeError):
-    """A part of an agent would run without a verdict, and its author has not said so."""
+    """A part of an agent would run without a verdict, and is not listed."""
 
 
 def check_listed(name: str, kind: str, listed: Collection[str]) -> None:

@@ -202,7 +202,9 @@ def _follow_tools() -> None:
             _pending.reset(token)
 
     @functools.wraps(call_function)
-    async def enter(toolset: Any, name: str, tool_args: Any, ctx: Any, tool: Any) -> Any:
+    async def enter(
+        toolset: Any, name: str, tool_args: Any, ctx: Any, tool: Any
+    ) -> Any:
         handler = functools.partial(call_function, toolset, name, tool_args, ctx, tool)
         if (run := _pending.get()) is None:
             return await handler()

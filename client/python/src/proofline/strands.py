@@ -155,7 +155,7 @@ def _arguments(tool: Any, sent: Any) -> Any:
 
 
 def _target(tool: Any, arguments: Any, agent: Any) -> tuple[str, Any, Any]:
-    """Return the name and the arguments with which a call arrives, and its MCP client."""
+    """Return a call's name and arguments as they arrive, and its MCP client."""
     if hasattr(tool, "mcp_tool"):
         return tool.mcp_tool.name, arguments, tool.mcp_client
 

@@ -144,7 +144,9 @@ def served_by_router(calls, given):
     def routed(command, **members):
         return call("mcp_router", command=command, connection_id="a", **members)
 
-    calls = [routed("call_tool", tool_name=it, arguments=values) for it, values in calls]
+    calls = [
+        routed("call_tool", tool_name=it, arguments=values) for it, values in calls
+    ]
     work = prompt(routed("connect", server_name="crm"), *calls)
     return in_strands([make_mcp_router(servers={"crm": server()})], work, given)
 
@@ -257,7 +259,9 @@ def test_each_run_of_later_middleware_is_judged(conversation, run):
 
 
 def validated_in_langchain(function, work, given):
-    agent = create_agent(lc.Model(), [function], middleware=[ProoflineMiddleware(**given)])
+    agent = create_agent(
+        lc.Model(), [function], middleware=[ProoflineMiddleware(**given)]
+    )
     return agent.ainvoke(lc.task(work))
 
 
@@ -316,7 +320,9 @@ async def streamed_live(tail, given, ended):
         agent = LlmAgent(name="lead", model=Live(), tools=[tail])
         runner = adk.runner_of(agent, [google_adk.ProoflinePlugin(**given)])
         queue = LiveRequestQueue()
-        events = runner.run_live(user_id="u", session_id="own", live_request_queue=queue)
+        events = runner.run_live(
+            user_id="u", session_id="own", live_request_queue=queue
+        )
         async for _ in events:
             pass
 

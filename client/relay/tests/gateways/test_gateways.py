@@ -95,10 +95,7 @@ def check(url, headers, session):
     async def refund_both():
         async with Client(StreamableHttpTransport(url, headers=headers)) as client:
             [tool] = await client.list_tools()
-            return [
-                await client.call_tool(tool.name, {"amount": it}, raise_on_error=False)
-                for it in (12, 1200)
-            ]
+            return [await client.call_tool(tool.name, {"amount": it}, raise_on_error=False) for it in (12, 1200)]
 
     def calls():
         table = run("proofline", "log", "calls", "--format", "csv")
@@ -130,9 +127,7 @@ def test_litellm(relay):
         "x-litellm-session-id": "run-1",
     }
 
-    with serving(
-        4000, *command, LITELLM_MASTER_KEY=KEY, LITELLM_LOCAL_MODEL_COST_MAP="True"
-    ):
+    with serving(4000, *command, LITELLM_MASTER_KEY=KEY, LITELLM_LOCAL_MODEL_COST_MAP="True"):
         check("http://127.0.0.1:4000/mcp/", headers, "run-1")
 
 

@@ -74,6 +74,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-filter",
             "proofline-privacy",
             "proofline-proto",
+            "proofline-tools",
             "proofline-verifier",
         ],
         &[],

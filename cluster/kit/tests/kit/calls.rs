@@ -279,8 +279,8 @@ async fn empty_result_warns_of_a_tenant_without_collectors() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn activated_map_applies_with_the_setting_and_is_named_without_it() {
-    let kit = Kit::start();
+async fn below_version_7_an_activated_map_needs_the_setting() {
+    let kit = Kit::with_apply_version(6);
     let rule = r#"@id("limit") @containment("deny") @severity("high")
         forbid(principal, action, resource) when { context.amount > 100 && context.person == "you" };"#;
     let map = "tool.pay.amount = { paid = 'arguments.customer', minor_units = 100 }";

@@ -36,6 +36,7 @@ mod relay;
 mod releases;
 mod roles;
 mod rule_changes;
+mod rule_mistakes;
 mod rules;
 mod saved_files;
 mod shipped_rules;

@@ -11,10 +11,10 @@ use crate::storage::row::CollectorRow;
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-pub(crate) struct CollectorRegistration<'a> {
+pub(super) struct CollectorRegistration<'a> {
     pub(super) registration: &'a v1::RegisterCollector,
     revoked_at: Option<u64>,
-    pub(crate) is_map_exempt: bool,
+    pub(super) is_map_exempt: bool,
 }
 
 impl<'a> CollectorRegistration<'a> {

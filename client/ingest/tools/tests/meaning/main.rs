@@ -14,11 +14,13 @@ mod form;
 mod guesses;
 mod hostile;
 mod maps;
+mod mistakes;
 mod nesting;
 mod operands;
 mod other_ways;
 mod outlines;
 mod places;
+mod pushes;
 mod risks;
 mod session;
 

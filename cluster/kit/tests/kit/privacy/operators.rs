@@ -162,7 +162,7 @@ fn self_approval_fails_under_either_spelling() {
 }
 
 #[test]
-fn rules_check_flags_addresses() {
+fn rules_check_refuses_addresses() {
     let ledger = Ledger::start();
     let rule =
         r#"@id("a") @containment("deny") @severity("low") forbid(principal, action, resource)"#;
@@ -176,14 +176,13 @@ fn rules_check_flags_addresses() {
     );
     let expected =
         json!([{ "line": 2, "address": DANA }, { "line": 2, "address": "*@evil.example" }]);
-    assert_eq!(
-        ledger.json("rules check rules.cedar")["addresses"],
-        expected
-    );
+    let (succeeded, output, errors) = ledger.try_sh("proofline -o json rules check rules.cedar");
+    let document: serde_json::Value = serde_json::from_str(&output).unwrap();
+    assert_eq!((succeeded, &document["addresses"]), (false, &expected));
     assert!(
-        ledger
-            .sh("proofline rules check rules.cedar")
-            .contains("warning: line 2 has the e-mail address dana@acme.example")
+        errors.contains("line 2 has the e-mail address dana@acme.example")
+            && errors.contains(&ledger.pseudonym(DANA)),
+        "{errors}"
     );
     assert!(
         !ledger

@@ -489,6 +489,7 @@ async fn only_a_token_verifies_a_workload() {
             attribution: verified.attribution.clone(),
             correlation: verified.correlation.clone(),
             body: verified.body.clone(),
+            tool_maps_digest: verified.tool_maps_digest.clone(),
             ..base
         };
         change(&mut event);

@@ -7,9 +7,9 @@ use std::{
 };
 
 use axum::{Router, body::Bytes, http::Response, response::Redirect, routing::post};
-use proofline_cluster::TENANT;
+use proofline_cluster::{RelaySettings, TENANT};
 use proofline_kit::{
-    http,
+    Relay, http,
     inputs::{outside_cases, recording},
     prelude::*,
 };
@@ -26,15 +26,24 @@ const DONE: &str = r#"{"resultType":"complete","content":[]}"#;
 struct Proxied {
     relayed: RelayFixture,
     results: Arc<Mutex<VecDeque<(String, bool)>>>,
+    /// The servers' part of a relay's configuration.
+    servers: String,
+}
+
+fn add_servers(relay: &mut Relay, servers: &str) {
+    let config = fs::read_to_string(&relay.config).unwrap();
+    fs::write(&relay.config, config + servers).unwrap();
+    relay.restart();
+}
+
+fn map_line() -> String {
+    format!("tools = [{:?}]", recording("outside.toml"))
 }
 
 impl Proxied {
     async fn found() -> Self {
         let rules = recording("outside.cedar").display().to_string();
-        let mut relayed = RelayFixture::with_rules(
-            &[&rules],
-            &format!("tools = [{:?}]", recording("outside.toml")),
-        );
+        let mut relayed = RelayFixture::with_rules(&[&rules], &map_line());
         let results = Arc::new(Mutex::new(VecDeque::<(String, bool)>::new()));
         let queued = Arc::clone(&results);
         let answer = async move |_: Bytes| {
@@ -70,13 +79,22 @@ impl Proxied {
         };
         let servers = ["one", "two", "moved", "oauth"].map(server).concat();
         tokio::spawn(async move { axum::serve(listener, routes).await });
-        fs::write(
-            &relayed.config,
-            fs::read_to_string(&relayed.config).unwrap() + &servers,
-        )
-        .unwrap();
-        relayed.relay.restart();
-        Self { relayed, results }
+        add_servers(&mut relayed.relay, &servers);
+        Self {
+            relayed,
+            results,
+            servers,
+        }
+    }
+
+    /// Continues with another relay, which has none of the first one's state.
+    fn replace_relay(&mut self) {
+        self.relayed.relay = self.relayed.kit.add_relay(RelaySettings {
+            name: "second",
+            lines: &map_line(),
+            ..Default::default()
+        });
+        add_servers(&mut self.relayed.relay, &self.servers);
     }
 
     /// Returns `Ok` if the request reached the server, and otherwise the proxy's response.
@@ -198,49 +216,57 @@ async fn every_form_of_a_result_counts_as_a_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stateless_calls_group_by_trace_or_activity() {
+async fn session_outlasts_connections_traces_and_relays_until_its_seal() {
     let mut proxied = Proxied::found().await;
-    let traced = outside_cases("conversations").into_iter().map(|case| {
-        (
-            json!({ "traceparent": case["traceparent"] }),
-            case["then_at"].clone(),
-        )
-    });
-    for (meta, then_at) in traced.chain([(json!({}), "two".into())]) {
-        let (params, then_at) = (
-            |tool: &str| json!({ "name": tool, "_meta": meta }),
-            then_at.as_str().unwrap(),
-        );
-        proxied
-            .call(then_at, "", params("send_mail"), DONE)
-            .await
-            .unwrap();
-        proxied
-            .call("one", "", params("read_inbox"), DONE)
-            .await
-            .unwrap();
-        proxied
-            .call(
-                then_at,
-                "Proofline-Subject: lee\r\n",
-                params("send_mail"),
-                DONE,
-            )
-            .await
-            .unwrap();
-        proxied.relayed.restart_when_idle().await;
-        assert_error(
-            proxied
-                .call(
-                    then_at,
-                    "Proofline-Subject: you\r\n",
-                    params("send_mail"),
-                    DONE,
-                )
-                .await,
-            "denied by read-then-send",
-        );
+    let send = async |proxied: &Proxied, server: &str, headers: &str, meta: Value| {
+        let params = json!({ "name": "send_mail", "_meta": meta });
+        proxied.call(server, headers, params, DONE).await
+    };
+    let read = json!({ "name": "read_inbox" });
+    proxied.call("one", "", read, DONE).await.unwrap();
+    proxied.relayed.restart_when_idle().await;
+
+    for (number, case) in outside_cases("conversations").into_iter().enumerate() {
+        let connection = format!("Mcp-Session-Id: {number}\r\n");
+        let meta = json!({ "traceparent": case["traceparent"] });
+        let server = case["then_at"].as_str().unwrap();
+        let sent = send(&proxied, server, &connection, meta).await;
+        assert_error(sent, "denied by read-then-send");
     }
+    for other in [
+        "Proofline-Subject: lee",
+        "X-LiteLLM-End-User-Id: kim",
+        "Proofline-Agent: other",
+        "Proofline-Purpose: other",
+    ] {
+        let sent = send(&proxied, "one", &format!("{other}\r\n"), json!({})).await;
+        assert_eq!(sent, Ok(()), "{other}");
+    }
+
+    proxied.relayed.delivered().await;
+    proxied.replace_relay();
+    let sent = send(&proxied, "two", "Proofline-Subject: you\r\n", json!({})).await;
+    assert_error(sent, "denied by read-then-send");
+
+    let kit = &proxied.relayed.kit;
+    let last = kit
+        .events()
+        .into_iter()
+        .filter_map(|it| it.session)
+        .next_back();
+    let session = last.unwrap().session_id;
+    kit.sign("rita", &["session", "seal", &session, "--reason", "done"]);
+    assert_eq!(send(&proxied, "one", "", json!({})).await, Ok(()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_in_another_case_does_not_reach_the_server() {
+    let proxied = Proxied::found().await;
+    let params = json!({ "name": "get_customer", "NAME": "close_account" });
+    assert_error(
+        proxied.call("one", "", params, DONE).await,
+        "must be written",
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

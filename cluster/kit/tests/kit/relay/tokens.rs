@@ -325,13 +325,17 @@ async fn hooks_local_maps_and_outages_yield_no_token() {
     site.relays[0].delivered().await;
     assert_eq!(site.granted().len(), 1);
 
-    // The same map, as a file.
+    // A tool that only a local file describes.
+    site.kit.write(
+        "local.toml",
+        &tool_map("all").replace("read_orders", "read_all"),
+    );
     let config = fs::read_to_string(&site.relays[0].config).unwrap();
-    let local = config.replace("'log:shop'", "'log:shop', '../shop.toml'");
+    let local = config.replace("'log:shop'", "'log:shop', '../local.toml'");
     fs::write(&site.relays[0].config, local).unwrap();
     site.relays[0].restart();
     assert_no_token(
-        &site.ask(0, &json!({ "session": "t" })).await,
+        &site.ask(0, &json!({ "tool": "read_all" })).await,
         "not in the log",
     );
 }

@@ -1,7 +1,7 @@
 //! Tool maps that are activated in the log reach a running relay.
 
-use proofline_cluster::TENANT;
-use proofline_kit::{eventually, inputs::RULES, prelude::*};
+use proofline_cluster::{RelaySettings, TENANT};
+use proofline_kit::{Kit, Relay, eventually, inputs::RULES, prelude::*};
 use proofline_proto::v1::event::Body;
 use serde_json::{Value, json};
 
@@ -47,8 +47,12 @@ async fn wait_for_map(relayed: &RelayFixture, index: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn map_change_voids_no_approval_retry_or_outcome() {
-    let relayed = RelayFixture::without_rules("tools = [\"claude-code\", \"log:shop\"]");
+async fn below_version_7_a_map_change_voids_no_approval_retry_or_outcome() {
+    let settings = RelaySettings {
+        lines: "tools = [\"claude-code\", \"log:shop\"]",
+        ..Default::default()
+    };
+    let relayed = RelayFixture::beside(Kit::with_apply_version(6), settings);
     let (status, refused) = relayed.ask_within("early", "lookup", 3_000).await;
     assert!(
         status == 503
@@ -177,15 +181,15 @@ async fn large_rule_set_and_maps_activate_and_cache() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_is_decided_before_the_activated_maps_are_read() {
-    let mut relayed = RelayFixture::with_rules(
-        &["coding-agents", "--tools", "claude-code"],
-        "when_away = [\"lookup\"]",
-    );
-    let config = std::fs::read_to_string(&relayed.relay.config).unwrap();
-    let config = format!("activated_tool_maps = true\n{config}");
-    std::fs::write(&relayed.relay.config, config).unwrap();
-    relayed.kit.stop_node();
-    relayed.relay.restart();
+    let mut kit = Kit::start();
+    kit.activate(&["coding-agents"]);
+    let planned = kit.plan_relay(RelaySettings {
+        lines: "when_away = [\"lookup\"]",
+        ..Default::default()
+    });
+    kit.stop_node();
+    let relay = Relay::start(planned);
+    let mut relayed = RelayFixture { relay, kit };
 
     let (status, refused) = relayed.ask_within("early", "lookup", 300).await;
     let message = refused["message"].as_str().unwrap_or_default();
@@ -197,4 +201,25 @@ async fn no_call_is_decided_before_the_activated_maps_are_read() {
     relayed.kit.start_node();
     let answer = relayed.ask_shell("s", "git push --force origin main").await;
     assert_eq!(answer["go"], false, "{answer}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn approval_lasts_while_the_maps_read_its_call_alike() {
+    let relayed = RelayFixture::without_rules("");
+    let _publishing = relayed.kit.keep_publishing();
+    activate(&relayed, RULES, "old");
+    let ask = async |id: &str, tool: &str| relayed.ask(id, tool).await.1;
+    assert_eq!(ask("running", "lookup").await["go"], true);
+    relayed.kit.approve(&ask("first", "refund").await);
+
+    // Only another map changes.
+    let other = relayed.kit.write("other.toml", "[tool.note]");
+    let rules = relayed.kit.write("rules.cedar", RULES);
+    relayed.kit.activate(&[&rules, "--add", "--tools", &other]);
+    assert_eq!(ask("first", "refund").await["go"], true);
+
+    relayed.kit.approve(&ask("second", "refund").await);
+    activate(&relayed, RULES, "new");
+    assert_eq!(ask("second", "refund").await["verdict"], "require_approval");
+    assert_eq!(ask("running", "lookup").await["go"], true);
 }

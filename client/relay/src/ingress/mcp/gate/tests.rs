@@ -132,6 +132,24 @@ async fn only_tool_calls_are_gated_denials_answered() {
 }
 
 #[tokio::test]
+async fn known_member_in_another_case_is_refused() {
+    let (gate, by, told) = relay(INSIDE).await;
+    let changes: [fn(&mut Value); 4] = [
+        |it| it["params"]["Name"] = "drop".into(),
+        |it| it["params"]["argument\u{17f}"] = json!({ "customer": 8 }),
+        |it| it["PARAMS"] = json!({ "name": "drop" }),
+        |it| *it = json!([{ "id": 1, "method": "ping", "Method": "tools/call" }]),
+    ];
+    for change in changes {
+        let mut message = call(1, "search");
+        change(&mut message);
+        let decision = decide(&gate, &by, &message).await;
+        assert!(matches!(decision, GateDecision::Unreadable(_)), "{message}");
+    }
+    assert!(told.lock().is_empty());
+}
+
+#[tokio::test]
 async fn call_is_identified_by_agent_given_ids() {
     let (gate, by, told) = relay(INSIDE).await;
     let mut message = call(1, "search");

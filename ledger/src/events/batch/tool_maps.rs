@@ -10,14 +10,14 @@ use proofline_format::NO_TOOL_MAPS;
 use proofline_proto::{feature::Feature, v1};
 use v1::{RequestKind, event::Body};
 
-use super::batch::collector::CollectorRegistration;
-use super::requests::RequestMatch;
+use super::collector::CollectorRegistration;
+use crate::events::requests::RequestMatch;
 use crate::model::event::is_unasked;
 use crate::state::Ledger;
 
 /// Whether the maps in force have read an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MapReading {
+pub(super) enum MapReading {
     /// They have, or need not.
     Sufficient,
     /// It is recorded, but cannot be allowed.
