@@ -1,7 +1,6 @@
 /** Guarded tools in the Vercel AI SDK, with a model that is a script. */
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { afterEach, beforeEach, test } from "node:test";
 
 import {
@@ -93,7 +92,6 @@ function tools(options: { timeout_s?: number } = {}): ToolSet {
           yield await Promise.resolve(result);
       },
     }),
-    elsewhere: tool({ inputSchema, outputSchema: inputSchema }),
   };
   return guardTools(of, {
     session: (call) => `of-${call.toolCallId}`,
@@ -307,4 +305,35 @@ test("a tool that cannot be guarded must be listed", () => {
 
   assert.throws(() => guardTools(tools), /"web_search" has no `execute`/);
   assert.deepEqual(guardTools(tools, { unguarded: ["web_search"] }), tools);
+});
+
+test("a listed tool is recorded as a gap, once for each session", async () => {
+  const guarded = guardTools(
+    {
+      web_search: {},
+      note: { execute: (input: object, call: ToolCall) => [input, call] },
+    },
+    { session: "with-gap", unguarded: ["web_search"], relay: relay.client() },
+  );
+  for (const toolCallId of ["call-1", "call-2"])
+    await Promise.resolve(guarded.note.execute({}, { toolCallId }));
+
+  const recorded = JSON.stringify(relay.events);
+  assert.equal(recorded.match(/unguarded: web_search/g)?.length, 1, recorded);
+});
+
+test("a server's tool is judged under its own name", async () => {
+  const crm_export = {
+    metadata: { clientName: "crm", toolName: "export" },
+    execute: (input: object, call: ToolCall) => [input, call],
+  };
+  const options = { session: "run-1", relay: relay.client() };
+  const guarded = guardTools({ crm_export }, options);
+  await Promise.resolve(
+    guarded.crm_export.execute({}, { toolCallId: "call-1" }),
+  );
+
+  const [asked] = relay.questions;
+  assert.deepEqual([asked?.server, asked?.tool], ["crm", "export"]);
+  assert.match(JSON.stringify(asked), /"tool_alias":"crm_export"/);
 });

@@ -87,6 +87,9 @@ class _GuardedRun:
         found: list[Any] = []
         if ctx.root_capability is not None:
             ctx.root_capability.apply(found.append)
+        if not any(isinstance(it, _Capability) for it in found):
+            return None
+
         own = next((it for it in found if isinstance(it, ProoflineCapability)), None)
         guard = own._guard if own else inherited(__name__)
         if guard is None:

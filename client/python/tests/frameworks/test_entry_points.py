@@ -69,7 +69,7 @@ def logged(conversation):
             row["verdict"],
             row["outcome"],
         )
-        for row in ledger.calls(conversation)
+        for row in sorted(ledger.calls(conversation), key=lambda row: int(row["index"]))
     ]
 
 
@@ -161,7 +161,7 @@ def test_server_tool_is_judged_under_its_own_name(conversation, run):
     asyncio.run(run(calls, options(conversation)))
 
     assert [it for it in logged(conversation) if it[0] != "mcp_router:"] == [
-        ("crm/export:salaries", "deny", ""),
+        ("crm/export:salaries", "deny", "none"),
         ("crm/export:orders", "allow", "succeeded"),
     ]
     assert script.ran() == ["crm/export:orders"]
@@ -363,5 +363,5 @@ def test_streaming_tool_stays_within_its_call(conversation, run):
     assert script.ran() == ["tail:orders"]
     assert logged(conversation) == [
         ("tail:orders", "allow", "failed"),
-        ("archive:salaries", "deny", ""),
+        ("archive:salaries", "deny", "none"),
     ]

@@ -372,7 +372,7 @@ def test_unguardable_tool_raises_at_once():
         tools=[WebSearchTool(), LocalShellTool(executor=lambda request: "done")],
     )
     with pytest.raises(TypeError, match="'local_shell' of 'ops'"):
-        guard_agent(shell)
+        guard_agent(shell, unguarded=["web_search"])
     with pytest.raises(TypeError, match="not str"):
         guard_agent("ops")
 

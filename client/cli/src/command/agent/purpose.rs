@@ -1,6 +1,6 @@
 //! `proofline agent purpose`
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::{BTreeMap, BTreeSet}, time::Duration};
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
@@ -9,7 +9,7 @@ use proofline_proto::{
     units::DAY_NS,
     v1::{self, command::Action},
 };
-use proofline_verifier::{LogEntry, escape, rfc3339_of_nanoseconds};
+use proofline_verifier::{LogEntry, escape, rfc3339_of_nanoseconds, session_id};
 use proofline_views::{
     self as views, Connection,
     error::could_not_check,
@@ -257,7 +257,7 @@ async fn declare(arguments: PurposeArguments, connection: &Connection) -> Result
                 "warning: once the tenant has declared a purpose, the pack denies all others. That \
                  stops {}, which {} named in the last {RECENT_DAYS} days. Declare it too",
                 escape(purpose),
-                views::describe::count(*sessions, "session")
+                views::describe::count(sessions.len(), "session")
             );
         }),
         Err(error) => errln!(
@@ -270,13 +270,13 @@ async fn declare(arguments: PurposeArguments, connection: &Connection) -> Result
     submit(action, &arguments.signing, connection).await
 }
 
-/// Before a tenant's first declaration, counts the recent sessions of each other purpose.
+/// Before a tenant's first declaration, finds the recent sessions of each other purpose.
 async fn undeclared_in_use(
     declared: &v1::DeclarePurpose,
     connection: &Connection,
-) -> Result<BTreeMap<String, usize>> {
+) -> Result<BTreeMap<String, BTreeSet<String>>> {
     let tenant = &declared.tenant_id;
-    let mut sessions = BTreeMap::new();
+    let mut sessions = BTreeMap::<_, BTreeSet<_>>::new();
     if !views::registry::purposes(tenant, connection)
         .await?
         .value
@@ -304,7 +304,8 @@ async fn undeclared_in_use(
             .purpose_ids()
             .find(|id| !id.is_empty() && *id != declared.purpose_id)
         {
-            *sessions.entry(purpose.to_owned()).or_default() += 1;
+            let of_purpose = sessions.entry(purpose.to_owned()).or_default();
+            of_purpose.insert(session_id(entry).to_owned());
         }
     };
     lineage::each_entry(&keys, &window, connection, count).await?;

@@ -11,7 +11,7 @@ use axum::Router;
 use proofline_client::{Proposal, ProposalResult};
 use proofline_cluster::TENANT;
 use proofline_kit::{
-    Kit, expect,
+    Kit, expect, http,
     inputs::{RULES, intent},
     prelude::*,
     succession,
@@ -99,8 +99,12 @@ async fn no_call_is_allowed_under_replaced_maps() {
         let params = json!({ "name": "books", "arguments": arguments });
         let message =
             json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params });
-        let (_, answer) = relayed.call("POST", "/mcp/shop", &message).await;
-        assert_eq!(answer["result"], json!({ "content": [] }), "{answer}");
+        let token = fs::read_to_string(&relayed.token).unwrap();
+        let head = format!(
+            "POST /mcp/shop HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n"
+        );
+        let (_, answer) = http(relayed.address, &head, &message.to_string()).await;
+        assert!(answer.contains(r#""content":[]"#), "{answer}");
     };
     let by_library = async |arguments: Value| {
         let proposal = Proposal::new(intent("library", v1::ActionVerb::ToolCall, 0));

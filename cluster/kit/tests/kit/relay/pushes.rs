@@ -1,6 +1,6 @@
 //! An approved push sends the commits that were approved.
 
-use proofline_kit::{prelude::*, program};
+use proofline_kit::{prelude::*, program, told};
 use serde_json::{Value, json};
 
 use super::{RelayFixture, shell_hook, with};
@@ -37,7 +37,10 @@ async fn approval_of_a_push_ends_with_the_next_commit() {
         ]);
         guard.arg("--token-file").arg(&relayed.token);
         guard.stdin(std::fs::File::open(input).unwrap());
-        proofline_kit::told(&kit.output(&mut guard)).contains("needs approval")
+        let answer = told(&kit.output(&mut guard));
+        let is_held = answer.contains("needs approval");
+        assert!(is_held || !answer.contains("deny"), "{answer}");
+        is_held
     };
     let approve_shown = || {
         let pending: Value = kit.of_tenant(&["approval", "list"]);

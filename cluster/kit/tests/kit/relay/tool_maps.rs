@@ -1,7 +1,7 @@
 //! Tool maps that are activated in the log reach a running relay.
 
 use proofline_cluster::{RelaySettings, TENANT};
-use proofline_kit::{Kit, Relay, eventually, inputs::RULES, prelude::*};
+use proofline_kit::{Kit, eventually, inputs::RULES, prelude::*};
 use proofline_proto::v1::event::Body;
 use serde_json::{Value, json};
 
@@ -181,15 +181,18 @@ async fn large_rule_set_and_maps_activate_and_cache() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_is_decided_before_the_activated_maps_are_read() {
-    let mut kit = Kit::start();
-    kit.activate(&["coding-agents"]);
-    let planned = kit.plan_relay(RelaySettings {
+    let kit = Kit::with_apply_version(6);
+    kit.activate(&["coding-agents", "--tools", "claude-code"]);
+    let settings = RelaySettings {
         lines: "when_away = [\"lookup\"]",
         ..Default::default()
-    });
-    kit.stop_node();
-    let relay = Relay::start(planned);
-    let mut relayed = RelayFixture { relay, kit };
+    };
+    let mut relayed = RelayFixture::beside(kit, settings);
+    let config = std::fs::read_to_string(&relayed.relay.config).unwrap();
+    let config = format!("activated_tool_maps = true\n{config}");
+    std::fs::write(&relayed.relay.config, config).unwrap();
+    relayed.kit.stop_node();
+    relayed.relay.restart();
 
     let (status, refused) = relayed.ask_within("early", "lookup", 300).await;
     let message = refused["message"].as_str().unwrap_or_default();
