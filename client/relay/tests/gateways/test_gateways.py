@@ -100,7 +100,7 @@ def check(url, headers, session):
     def calls():
         table = run("proofline", "log", "calls", "--format", "csv")
         rows = csv.DictReader(table.splitlines())
-        own = [row for row in rows if row["session"] == session]
+        own = [row for row in rows if row["session"] == session][::-1]
         return len(own) > 1 and own[0]["outcome"] != "none" and own
 
     Path("ran").write_text("")
