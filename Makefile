@@ -217,8 +217,8 @@ coding-agents: setup build #+ connect the real Claude Code, Codex and Gemini CLI
 	PROOFLINE_CACHE=$(CACHE) client/connect/tests/agents/run.sh $(CARGO_TARGET_DIR)/debug
 
 shell-tokens: setup build #+ give those agents' shells tokens for a real kube-apiserver, which asks a second relay; needs root and micromamba
-	test -x $(CACHE)/kubernetes/bin/kubectl || micromamba create --quiet --yes --prefix $(CACHE)/kubernetes --channel conda-forge \
-		etcd kubernetes-client=1.34 kubernetes-server=1.34
+	test -x $(CACHE)/kubernetes/bin/helm || micromamba create --quiet --yes --prefix $(CACHE)/kubernetes --channel conda-forge \
+		etcd kubernetes-client=1.34 kubernetes-server=1.34 kubernetes-helm
 	PROOFLINE_TOOLS=$(CACHE)/kubernetes/bin PROOFLINE_CACHE=$(CACHE) client/connect/tests/agents/run.sh $(CARGO_TARGET_DIR)/debug shell_tokens
 
 outside: build-e2e #+ try Proofline against other people's receivers, Prometheus, and the audit logs of Kubernetes and Vault; needs root and micromamba (SUITES=receivers)

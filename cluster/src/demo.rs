@@ -322,6 +322,7 @@ impl Demo {
                 tenant_id: TENANT.to_owned(),
                 session_id: session_id.to_owned(),
                 reason: format!("incident {INCIDENT}"),
+                force: false,
             };
             sealed = self
                 .admin

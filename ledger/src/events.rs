@@ -15,4 +15,5 @@ pub(crate) mod loss_reports;
 pub(crate) mod notices;
 mod quota;
 mod requests;
+pub(crate) mod running_calls;
 pub(crate) mod tokens;

@@ -78,8 +78,8 @@ pub(crate) struct PreparedEvent {
     pub(crate) bytes: u64,
     /// The exact bytes, or the reason why it was originally rejected.
     pub(crate) exact: Result<Bytes, EventRejection>,
-    /// The sealed session, if that was the reason for rejection and the entry records it.
-    pub(crate) sealed_session: String,
+    /// The session that its rejection names.
+    pub(crate) rejected_session: Option<Box<v1::SessionRef>>,
     /// Where the leader found a secret or an address, if that was the reason.
     pub(crate) private_field: String,
 }
@@ -422,7 +422,7 @@ impl PreparedEvent {
             leaf: leaf.ok_or(Refusal::Malformed("leaf or field of a withheld event"))?,
             bytes: event.bytes,
             exact: Err(v1::RejectionReason::PrivateData.into()),
-            sealed_session: String::new(),
+            rejected_session: None,
             private_field: event.field,
         })
     }
@@ -437,7 +437,7 @@ impl PreparedEvent {
             leaf,
             bytes: exact.len() as u64,
             exact: Ok(exact),
-            sealed_session: String::new(),
+            rejected_session: None,
             private_field: String::new(),
         }
     }

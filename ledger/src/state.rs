@@ -4,6 +4,7 @@ pub(crate) mod approval_scope;
 pub(crate) mod blocked_calls;
 pub(crate) mod idle_sessions;
 pub(crate) mod intent_cache;
+pub(crate) mod live_tokens;
 pub(crate) mod log;
 pub(crate) mod products;
 pub(crate) mod requests;

@@ -18,6 +18,9 @@ pub const PAID_ABOVE_AUTHORIZATION: &str = "built-in/paid-above-authorization";
 pub const RECORDS_UNKNOWN: &str = "built-in/records-unknown";
 /// On an outcome: the ledger does not know its intent, or no longer does.
 pub const UNMATCHED_OUTCOME: &str = "built-in/unmatched-outcome";
+/// On a report: it names another person, agent or parent than its session has, and counts for nothing
+/// there.
+pub const SESSION_MISMATCH: &str = "built-in/session-mismatch";
 /// On a self-test. It is critical if nothing else stops the call.
 pub const SELF_TEST: &str = "built-in/self-test";
 
@@ -40,6 +43,12 @@ impl Decision {
     #[must_use]
     pub fn awaits_confirmation(&self) -> bool {
         self.verdict() == Verdict::RequireApproval && self.has_built_in(AWAITS_CONFIRMATION)
+    }
+
+    /// Returns whether the event contradicts its session, and so says nothing about it.
+    #[must_use]
+    pub fn is_mismatch(&self) -> bool {
+        self.has_built_in(SESSION_MISMATCH)
     }
 
     /// Returns whether the entry shows that a person confirmed their own call.

@@ -197,8 +197,13 @@ features! {
         WorkloadFacts,
     }
     7 => {
+        /// A containment covers the sessions that a hand-off began, those below one that was too deep,
+        /// and an instance under its product's name.
+        ContainmentFollowsWork,
         /// A rule that fails to evaluate stops the call, if it would have stopped a match.
         ErrorsStop,
+        /// A report that contradicts its session is recorded, and a seal is refused while calls are open.
+        KeptReports,
         /// A call is allowed only if the tool maps in force have read it.
         MapsInForce,
         /// A collector's registration can have the leader check its events for secrets and
@@ -206,6 +211,9 @@ features! {
         PrivacyCheck,
         /// The ledger keeps the fingerprints of each tenant's pseudonym keys.
         PseudonymKeys,
+        /// An approval can be withdrawn while its call runs, which ends its tokens. The ledger lists the
+        /// tokens that have not expired.
+        RunningCalls,
         /// An erasure can wait for its holds, and a containment's hold can end with its release.
         StandingErasures,
         /// A tenant's exceptions are activated apart from the rules that all tenants share.

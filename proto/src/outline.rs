@@ -10,12 +10,37 @@ use crate::v1::{ActionIntent, Outline, OutlineStep, Resource};
 pub const COMMIT_PREFIX: &str = "commit:";
 /// Follows it where a commit cannot be known beforehand.
 pub const UNKNOWN_COMMIT: &str = "unknown";
+/// Begins the tag of a shell call that gets the writing scopes of an audience once it is allowed.
+pub const WRITES_TAG: &str = "token-writes:";
+/// The same for a call that gets them only if a second person approves it.
+pub const WRITES_IF_APPROVED_TAG: &str = "token-writes-if-approved:";
 
 impl ActionIntent {
     /// Returns the commits that the call pushes.
     pub fn commits(&self) -> impl Iterator<Item = &str> {
         let uris = self.resources.iter().map(|it| &it.uri);
         uris.filter_map(|uri| uri.strip_prefix(COMMIT_PREFIX))
+    }
+
+    /// Returns the audiences for which a shell call gets the writing scopes.
+    pub fn writing_audiences(&self, is_approved: bool) -> impl Iterator<Item = &str> {
+        let tags = self.resources.iter().flat_map(|it| &it.tags);
+        tags.filter_map(move |tag| {
+            let if_approved = tag.strip_prefix(WRITES_IF_APPROVED_TAG);
+            tag.strip_prefix(WRITES_TAG)
+                .or(if_approved.filter(|_| is_approved))
+        })
+    }
+
+    /// Returns what an approver must know beyond the call itself, each with a heading.
+    pub fn approval_notices(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let audiences = Vec::from_iter(self.writing_audiences(true)).join(", ");
+        let access = (!audiences.is_empty())
+            .then(|| format!("every program that this call starts can write to {audiences}"));
+        let commits = self.unknown_commits_notice().map(str::to_owned);
+
+        let notices = [("Access", access), ("Commits", commits)].into_iter();
+        notices.filter_map(|(heading, notice)| Some((heading, notice?)))
     }
 
     /// Tells an approver if the call pushes commits that the approval does not bind.

@@ -179,6 +179,10 @@ reasons! {
     ///
     /// Code: ALREADY_EXISTS. Retry: no.
     AlreadyContained = "ALREADY_CONTAINED",
+    /// The session has calls without an outcome, and the seal is not forced.
+    ///
+    /// Code: FAILED_PRECONDITION. Retry: no.
+    OpenCalls = "OPEN_CALLS",
     /// The agent's lifecycle does not allow this transition.
     ///
     /// Code: FAILED_PRECONDITION. Retry: no.

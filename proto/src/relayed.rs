@@ -67,3 +67,9 @@ pub fn state_after(outcome: &v1::ActionOutcome) -> CallState {
         | OutcomeStatus::TimedOut => CallState::Ended,
     }
 }
+
+/// Returns an instance, `AGENT/INSTANCE`, under the name of its agent's product.
+pub fn instance_of_product(instance: &str, agent: &str) -> Option<String> {
+    let own = instance.strip_prefix(agent)?.strip_prefix('/')?;
+    Some(format!("{}/{own}", product_of(agent)?))
+}

@@ -31,6 +31,8 @@ impl TokenRefusal {
             Self::Expired => "the call's token has expired",
             Self::OtherAccess => "the call has a token already, for other access or arguments",
             Self::Contained => "the call has been contained, or its agent suspended",
+            Self::Ended => "the token's call has ended",
+            Self::Withdrawn => "the call's approval has been withdrawn",
         }
     }
 }

@@ -356,6 +356,10 @@ fn hint_of_reason(reason: Reason) -> Option<&'static str> {
             "check the log, disk and network of the node, then repeat the command with a longer \
              --within",
         ),
+        Reason::OpenCalls => Some(
+            "`proofline review unresolved` lists them. Wait longer with --wait, or record their \
+             outcomes as unknown with --force",
+        ),
         Reason::AlreadyContained => Some(
             "to link it to an incident, give its number as --containment to `proofline incident \
              open` or `advance`",

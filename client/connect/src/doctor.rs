@@ -98,6 +98,12 @@ pub async fn diagnose(locations: &Locations) -> Vec<Check> {
     checks.extend(activity::check(locations, &status));
     if !status.shell_audiences.is_empty() {
         checks.push(credentials::check(&status.shell_audiences));
+    } else if let Some(agent) = status.agent.as_ref().filter(|_| status.has_shell_tokens) {
+        let detail = format!(
+            "No [shell_token] of the tool maps names the agent {agent}, so its shell gets no \
+             token. A registrar can add it to `agents`"
+        );
+        checks.push(Check::warning("Shell tokens", detail));
     }
     if let Err(error) = hook.report_device().await {
         let detail = format!("The coding agents of this machine are not reported: {error:#}");

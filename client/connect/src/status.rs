@@ -16,6 +16,9 @@ pub struct HookStatus {
     /// The audiences for which the agent's shell gets access tokens.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shell_audiences: Vec<String>,
+    /// Whether the maps give tokens to the shell of any agent.
+    #[serde(default)]
+    pub has_shell_tokens: bool,
     /// `None` if no node says.
     pub has_rules: Option<bool>,
     /// Says which rules only observe, if some do.

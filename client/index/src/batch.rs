@@ -239,12 +239,14 @@ impl TenantBatch {
         };
         let change = self.sessions.entry(session).or_insert_with(begun);
 
-        change.actor = Actor {
-            agent: change.actor.agent.or(actor.agent),
-            person: change.actor.person.or(actor.person),
-        };
-        change.parent = change.parent.or(first(Dimension::ParentSession));
-        change.purpose = change.purpose.or(purpose);
+        if !call::is_mismatch(entry) {
+            change.actor = Actor {
+                agent: change.actor.agent.or(actor.agent),
+                person: change.actor.person.or(actor.person),
+            };
+            change.parent = change.parent.or(first(Dimension::ParentSession));
+            change.purpose = change.purpose.or(purpose);
+        }
         change.first_ns = change.first_ns.min(unix_ns);
         change.last_ns = change.last_ns.max(unix_ns);
         change.entries += 1;
@@ -258,7 +260,9 @@ impl TenantBatch {
             )
         });
         change.keys.extend(filtered.map(|(_, slot)| slot));
-        if let (Some(event), Some(decision)) = (&entry.event, &entry.decision) {
+        if let (Some(event), Some(decision)) = (&entry.event, &entry.decision)
+            && !decision.is_mismatch()
+        {
             change.add_event(event, decision);
         }
     }

@@ -150,8 +150,9 @@ impl TokenIssuer {
 
         match timeout(REVIEW_TIMEOUT, self.registration.client.send(request)).await {
             Ok(Ok(status)) if status.refusal == 0 => Ok(()),
+            // A node of release 0.6.0 says this of a call that has ended.
             Ok(Ok(status)) if status.refusal() == TokenRefusal::Expired => {
-                Err("the token's call has ended".to_owned())
+                Err(TokenRefusal::Ended.in_words().to_owned())
             }
             Ok(Ok(status)) => Err(status.refusal().in_words().to_owned()),
             Ok(Err(error)) => Err(format!("the ledger does not confirm the token: {error}")),

@@ -155,6 +155,10 @@ pub struct OpenCalls {
     pub calls: Vec<Proto<v1::UnresolvedIntent>>,
     /// False if a limit may have left older ones out.
     pub complete: bool,
+    /// The access tokens that had not expired. A target that does not ask the ledger accepts them.
+    pub tokens: Vec<Proto<v1::LiveToken>>,
+    /// False if a limit may have left some out. Null below apply version 7, which lists none.
+    pub tokens_complete: Option<bool>,
 }
 
 /// Lists the open calls that a containment covers.
@@ -177,5 +181,7 @@ pub async fn open_calls(
     Ok(OpenCalls {
         calls: Vec::from_iter(Proto::all(page.intents)),
         complete,
+        tokens: Vec::from_iter(Proto::all(page.tokens)),
+        tokens_complete: page.are_tokens_whole,
     })
 }

@@ -274,7 +274,8 @@ pub fn sub_agent_links(entry: &LogEntry) -> impl Iterator<Item = (&str, &str)> {
     let links = parents
         .map(move |parent| (parent.as_str(), own))
         .chain(spawned);
-    links.filter(|(parent, child)| !parent.is_empty() && !child.is_empty())
+    let counts = !call::is_mismatch(entry);
+    links.filter(move |(parent, child)| counts && !parent.is_empty() && !child.is_empty())
 }
 
 /// Says how many of the calls were reported long after they happened.

@@ -120,6 +120,7 @@ named_messages!(
     RegisterPasskey,
     RetentionReport,
     RoleGrant,
+    LiveToken,
     ServerSummary,
     SessionSummary,
     ToolSummary,

@@ -4,6 +4,7 @@
 mod blocked;
 mod live;
 mod query;
+mod rejected;
 mod result;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,8 @@ use proofline_proto::{
     v1::{self, Dimension, LineageDirection},
 };
 use proofline_verifier::{
-    Checkpoint, CutResources, DEPTH_MAX, EntryKey, EntryKeys, LogEntry, LogSegment, VerifiedPage,
+    AnswerSummary, Checkpoint, CutResources, DEPTH_MAX, EntryKey, EntryKeys, LogEntry, LogSegment,
+    VerifiedPage,
     describe::{QuantityTally, reported_loss},
     dimension_name,
     model::{Currency, Totals},
@@ -28,6 +30,7 @@ use self::blocked::Attempts;
 pub use self::{
     live::{KeyUsage, LiveLineage, ProofStatus, SessionNode},
     query::{Window, WindowBound, default_export_scope, key, principal_key, target_key},
+    rejected::SessionSpans,
     result::{Completeness, LineageLine, QueryResult, QuerySummary},
 };
 use crate::{basis::WithBasis, connection::Connection, error::unserved_log, json::Decimal, names};
@@ -53,6 +56,16 @@ pub(crate) async fn each_read(
 ) -> Result<QueryResult> {
     let purpose = names::query_purpose(&query, purpose, connection)?;
     read_pages(walk_of(query), purpose, connection, each, |_| Ok(())).await
+}
+
+/// Runs a walk for the keys that it reaches. The starts must be spelled as the log has them.
+pub(crate) async fn trace_links(
+    walk: v1::WalkQuery,
+    purpose: String,
+    connection: &Connection,
+    each: impl FnMut(&ResultPage<'_>) -> Result<()>,
+) -> Result<QueryResult> {
+    read_pages(walk, purpose, connection, |_| (), each).await
 }
 
 /// Passes the verified entries of any number of keys to `each`, with the outcomes of their calls.
@@ -138,11 +151,14 @@ pub(crate) async fn trace_reading(
     };
 
     walk.question = Some(query);
+    let mut sessions = SessionSpans::default();
     let result = read_pages(walk, purpose.clone(), connection, read, |traced| {
         count(traced);
+        traced.verified.entries().for_each(|it| sessions.add(it));
         each(traced)
     })
     .await?;
+    let rejected = rejected_reports(&sessions, &result.summary, &purpose, connection).await?;
     if !cut_query.starts.is_empty() {
         read_pages(
             walk_of(cut_query),
@@ -167,10 +183,41 @@ pub(crate) async fn trace_reading(
         gap: result
             .gap
             .or_else(|| cut.gap(&result.summary.question))
-            .or_else(|| restore_gap(&result.segments, connection)),
+            .or_else(|| restore_gap(&result.segments, connection))
+            .or(rejected),
         other_issuers,
         ..result
     })
+}
+
+/// Says so if the ledger has rejected what may have been reports of a result's sessions.
+pub async fn rejected_reports(
+    sessions: &SessionSpans,
+    result: &AnswerSummary,
+    purpose: &str,
+    connection: &Connection,
+) -> Result<Option<String>> {
+    let mut query = sessions.query(result);
+    query.starts = keys_with_entries(query.starts, connection).await?;
+    if query.starts.is_empty() {
+        return Ok(None);
+    }
+
+    let mut gap = None;
+    let find = |page: &ResultPage<'_>| {
+        let found = page.verified.entries().find_map(|it| sessions.gap(it));
+        gap = gap.take().or(found);
+        Ok(())
+    };
+    Box::pin(read_pages(
+        walk_of(query),
+        purpose.to_owned(),
+        connection,
+        |_| (),
+        find,
+    ))
+    .await?;
+    Ok(gap)
 }
 
 /// Describes a restore within the window that a trust policy of an earlier release does not record.
@@ -205,7 +252,11 @@ pub async fn cut_keys(
         .map(|tenant| key(tenant, Dimension::System, cut::SYSTEM))
         .collect();
     keys.retain(|key| !query.starts.contains(key));
+    keys_with_entries(keys, connection).await
+}
 
+/// Leaves out the keys for which the node reports no entry.
+async fn keys_with_entries(keys: Vec<v1::Key>, connection: &Connection) -> Result<Vec<v1::Key>> {
     match connection.count_keys(&keys, 0).await {
         Ok(counts) => Ok(keys
             .into_iter()

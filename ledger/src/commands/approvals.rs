@@ -232,6 +232,26 @@ pub(crate) fn is_pending(
     }))
 }
 
+/// Returns whether the approval of the request in an entry has been withdrawn.
+pub(crate) fn is_withdrawn(
+    writes: &WriteSet<'_>,
+    tenant: &str,
+    intent_index: u64,
+) -> Result<bool, StoreFault> {
+    let answered = ListPosition {
+        list: ListKind::Approvals,
+        tenant,
+        state: ListState::Closed,
+        number: intent_index,
+    };
+    let Some(key) = writes.bytes(Table::Listed, &answered.key())? else {
+        return Ok(false);
+    };
+
+    let row = writes.read::<ApprovalRow>(Table::Approvals, &key)?;
+    Ok(row.is_some_and(|it| it.withdrawn_by.is_some()))
+}
+
 /// Returns whether the event that becomes entry `index` opened an approval request.
 pub(crate) fn began_to_wait(
     writes: &WriteSet<'_>,

@@ -8,14 +8,18 @@
 
 mod ancestors;
 mod cover;
+mod hand_offs;
 
 use std::collections::BTreeMap;
 
 use proofline_proto::{feature::Feature, v1};
 use v1::{ContainmentChange, TargetKind};
 
-pub(crate) use self::ancestors::{note_spawn, with_ancestors};
-pub(crate) use self::cover::{Coverage, cases, cover, cover_of_event, cover_of_subject};
+pub(crate) use self::ancestors::{note_spawn, note_too_deep, with_ancestors};
+pub(crate) use self::cover::{
+    Coverage, CoverageLookup, cases, cover, cover_of_event, cover_of_subject,
+};
+pub(crate) use self::hand_offs::{note_hand_off, senders};
 use crate::commands::incidents;
 use crate::commands::outbox;
 use crate::commands::owner::Owner::{self, OfContainment};

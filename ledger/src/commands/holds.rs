@@ -10,6 +10,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use proofline_proto::relayed::instance_of_product;
 use proofline_proto::{feature::Feature, v1};
 use v1::TargetKind;
 
@@ -285,6 +286,14 @@ fn on_any(
         if kind == TargetKind::Agent
             && let Some(product) = products::of(&id, version)
             && let Some(hold) = on(writes, tenant, kind, product)?
+        {
+            return Ok(HoldLookup::Held(hold));
+        }
+        if kind == TargetKind::AgentInstance
+            && Feature::ContainmentFollowsWork.is_in(version)
+            && let Some(agent) = id.rsplit_once('/').map(|(agent, _)| agent)
+            && let Some(of_product) = instance_of_product(&id, agent)
+            && let Some(hold) = on(writes, tenant, kind, &of_product)?
         {
             return Ok(HoldLookup::Held(hold));
         }

@@ -38,7 +38,7 @@ use crate::events::quota;
 use crate::events::tokens;
 use crate::ids::{EntryIndex, Epoch, Sequence};
 use crate::model::apply_error::ApplyError;
-use crate::model::event::{EventRejection, ParsedEvent};
+use crate::model::event::{EventRejection, ParsedEvent, is_request};
 use crate::model::refusal::Refusal;
 use crate::prepare::{PreparedBatch, PreparedEvent, PreparedOpenLane};
 use crate::rules::RuleSet;
@@ -163,6 +163,8 @@ struct AdmittedEvent<'a> {
     exact: &'a Bytes,
     session: Option<Slot>,
     reading: MapReading,
+    /// It is a report that contradicts its session.
+    is_mismatch: bool,
 }
 
 /// Applies the next batch of a lane.
@@ -262,13 +264,15 @@ impl BatchApplier<'_> {
             return Ok(Err(v1::RejectionReason::StaleToolMaps.into()));
         }
 
+        let admitted = AdmittedEvent {
+            event,
+            exact,
+            session: None,
+            reading,
+            is_mismatch: false,
+        };
         let Some(claim) = SessionClaim::of(event) else {
-            return Ok(Ok(AdmittedEvent {
-                event,
-                exact,
-                session: None,
-                reading,
-            }));
+            return Ok(Ok(admitted));
         };
         if claim.agent.is_empty() && !self.may_write_for_agent_of(ledger, writes, claim)? {
             return Ok(Err(v1::RejectionReason::AgentOutOfScope.into()));
@@ -289,13 +293,22 @@ impl BatchApplier<'_> {
             .enter(writes, claim, &mut next, ledger.log.version)?;
         self.quota.sessions += ledger.log.next_session - ordinal_before;
 
-        let admitted = entered.map(|slot| AdmittedEvent {
-            event,
-            exact,
-            session: Some(slot),
-            reading,
-        });
-        Ok(admitted.map_err(EventRejection::from))
+        let keeps_reports = Feature::KeptReports.is_in(ledger.log.version);
+        Ok(match entered {
+            Ok(slot) => Ok(AdmittedEvent {
+                session: Some(slot),
+                ..admitted
+            }),
+            Err(v1::RejectionReason::SessionMismatch) if keeps_reports && !is_request(event) => {
+                let key = key::scoped(claim.tenant, claim.id);
+                Ok(AdmittedEvent {
+                    session: ledger.sessions.find(writes, &key)?.map(|it| it.slot()),
+                    is_mismatch: true,
+                    ..admitted
+                })
+            }
+            Err(reason) => Err(reason.into()),
+        })
     }
 
     /// Returns whether an event without an agent may join its session, judged by the session's
@@ -327,32 +340,41 @@ impl BatchApplier<'_> {
             exact,
             session,
             reading,
+            is_mismatch,
         } = admitted;
         let agent = agent_of(ledger, admitted);
+
+        // A report that contradicts its session is listed there, but judged as if it had none.
+        let detached = is_mismatch.then(|| v1::Event {
+            session: None,
+            ..event.clone()
+        });
+        let judged = detached.as_ref().unwrap_or(event);
 
         // Cover: find the containments that apply. History has already happened, so none does.
         let mut cover = containment::Coverage::default();
         if !event.history {
             cover = containment::cover(ledger, writes, event, &agent)?;
-            containment::note(ledger, writes, event, &agent, &cover)?;
+            containment::note(ledger, writes, judged, &agent, &cover)?;
         }
 
-        if let Some(v1::event::Body::SubAgentSpawned(spawned)) = &event.body
-            && is_agent_in_scope(self.collector.registration, &spawned.child_agent_id)
-        {
-            containment::note_spawn(writes, event, spawned)?;
-        }
+        self.note_links(ledger, writes, judged)?;
         let has_effective_identities = Feature::EffectiveIdentities.is_in(ledger.log.version);
         if !has_effective_identities {
             holds::note(writes, event, (&agent, ""), ledger.log.version)?;
         }
 
         let collector_id = &self.batch.statement.collector_id;
-        collector_memory::note(&mut ledger.sessions, writes, collector_id, event)?;
+        collector_memory::note(&mut ledger.sessions, writes, collector_id, judged)?;
 
         // Observe and decide.
-        let request = requests::find(&ledger.log, writes, event)?;
-        let mut observed = facts::observe(ledger, writes, event, &agent, session)?;
+        let mut request = requests::find(&ledger.log, writes, event)?;
+        let counted_in = session.filter(|_| !is_mismatch);
+        let mut observed = facts::observe(ledger, writes, judged, &agent, counted_in)?;
+        if is_mismatch && observed.facts.intent_unknown {
+            request = RequestMatch::Unrelated;
+        }
+        observed.is_mismatch = is_mismatch;
         observed.is_unread = reading == MapReading::Missing;
         observed.has_other_keys = collector_memory::note_keys(writes, collector_id, event)?;
         if let Some(mark) = &event.filtered {
@@ -378,7 +400,7 @@ impl BatchApplier<'_> {
                 cover.add_server(writes, &event.tenant_id, server)?;
             }
         }
-        let mut decision = decision::decide(ledger, writes, event, &agent, &cover, &observed)?;
+        let mut decision = decision::decide(ledger, writes, judged, &agent, &cover, &observed)?;
         decision.token =
             tokens::grant(ledger, writes, (collector_id, event), &decision, &observed)?;
         if let Some(kept) = &mut ledger.observed {
@@ -389,7 +411,7 @@ impl BatchApplier<'_> {
             Some(report) => {
                 loss_reports::record(ledger, writes, event, (collector_id, report.log))?
             }
-            None => notices::enqueue(ledger, writes, event, &agent, &decision)?,
+            None => notices::enqueue(ledger, writes, judged, &agent, &decision)?,
         }
 
         // Settle: write the state changes that had to wait for the verdict.
@@ -452,6 +474,28 @@ impl BatchApplier<'_> {
         })
     }
 
+    /// Records the session that an event spawns, or hands off to.
+    fn note_links(
+        &self,
+        ledger: &mut Ledger,
+        writes: &mut WriteSet<'_>,
+        event: &v1::Event,
+    ) -> Result<(), StoreFault> {
+        match &event.body {
+            Some(v1::event::Body::SubAgentSpawned(spawned))
+                if is_agent_in_scope(self.collector.registration, &spawned.child_agent_id) =>
+            {
+                containment::note_spawn(writes, event, spawned)
+            }
+            Some(v1::event::Body::HandedOff(hand_off))
+                if Feature::ContainmentFollowsWork.is_in(ledger.log.version) =>
+            {
+                containment::note_hand_off(&mut ledger.sessions, writes, event, hand_off)
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Records an event's rejection and the reason. From apply version 2 on, the entry names the
     /// invalid field or the sealed session. A seal does not stop an agent, so this shows what it
     /// did afterwards.
@@ -484,17 +528,13 @@ impl BatchApplier<'_> {
             ..Default::default()
         };
 
-        if has_details && reason == v1::RejectionReason::SessionSealed {
-            let session = content
-                .as_ref()
-                .map_or(prepared.sealed_session.as_str(), session_id);
-            // Entries of earlier builds name none.
-            if !session.is_empty() {
-                let tenant = &self.collector.registration.tenant_id;
-                containment::note_rejected(ledger, writes, tenant, session)?;
-                body.tenant_id = tenant.clone();
-                body.session_id = session.to_owned();
-            }
+        // A replay has only what the entry names. Those of earlier builds name no session.
+        let session = match content {
+            Ok(event) => event.session.as_ref(),
+            Err(_) => prepared.rejected_session.as_deref(),
+        };
+        if let Some(session) = session.filter(|it| !it.session_id.is_empty()) {
+            self.name_session(ledger, writes, session, &mut body)?;
         }
         if Feature::EntryKinds.is_in(ledger.log.version) {
             body.tenant_id
@@ -511,6 +551,35 @@ impl BatchApplier<'_> {
             .log
             .append(writes, EntryDraft::of(Body::Rejection(body)));
         Ok(receipt)
+    }
+
+    /// Names the session in a rejection that was made because of it.
+    fn name_session(
+        &self,
+        ledger: &mut Ledger,
+        writes: &mut WriteSet<'_>,
+        session: &v1::SessionRef,
+        rejection: &mut v1::Rejection,
+    ) -> Result<(), StoreFault> {
+        use v1::RejectionReason::{SessionMismatch, SessionSealed, SessionTooDeep};
+
+        let tenant = &self.collector.registration.tenant_id;
+        let version = ledger.log.version;
+        match rejection.reason() {
+            SessionSealed if Feature::RejectionDetails.is_in(version) => {
+                containment::note_rejected(ledger, writes, tenant, &session.session_id)?;
+            }
+            SessionTooDeep if Feature::ContainmentFollowsWork.is_in(version) => {
+                containment::note_too_deep(writes, tenant, session)?;
+                rejection.parent_session_id = session.parent_session_id.clone();
+            }
+            SessionMismatch if Feature::KeptReports.is_in(version) => (),
+            _ => return Ok(()),
+        }
+
+        rejection.tenant_id.clone_from(tenant);
+        rejection.session_id.clone_from(&session.session_id);
+        Ok(())
     }
 
     fn position(&self, offset: usize) -> v1::BatchPosition {
@@ -571,13 +640,6 @@ fn agent_of<'a>(ledger: &Ledger, admitted: AdmittedEvent<'a>) -> Cow<'a, str> {
     }
 
     Cow::Borrowed(named)
-}
-
-fn session_id(event: &v1::Event) -> &str {
-    event
-        .session
-        .as_ref()
-        .map_or("", |session| &session.session_id)
 }
 
 /// Handles a batch at an occupied position: a retry gets the original receipt, and a different

@@ -9,12 +9,14 @@
 //! 4. the approval that those rules require, which is requested, consumed, or left to a
 //!    confirmation in the agent.
 //!
-//! An intent that the tool maps have not read starts without a verdict, so it ends without ALLOW.
+//! An intent that the tool maps have not read, or that contradicts its session, starts without a
+//! verdict, so it ends without ALLOW.
 //! A self-test gets the findings of a real call, but changes nothing and is always denied.
 
 use proofline_proto::built_in::{
     AWAITS_CONFIRMATION, CONFIRMED_IN_AGENT, CONFIRMED_WITH_PASSKEY, NOT_READ_BY_TOOL_MAPS,
-    OTHER_TENANT_KEYS, PAID_ABOVE_AUTHORIZATION, RECORDS_UNKNOWN, SELF_TEST, UNMATCHED_OUTCOME,
+    OTHER_TENANT_KEYS, PAID_ABOVE_AUTHORIZATION, RECORDS_UNKNOWN, SELF_TEST, SESSION_MISMATCH,
+    UNMATCHED_OUTCOME,
 };
 use proofline_proto::{feature::Feature, risk::EXCEPTION_PREFIX, v1};
 use v1::{AgentState, ContainmentAction, FindingKind, TargetKind, Verdict};
@@ -190,6 +192,13 @@ impl DecisionBuilder<'_> {
             self.verdict = Verdict::Unspecified;
             self.findings
                 .push(built_in(NOT_READ_BY_TOOL_MAPS, v1::Severity::Medium));
+        }
+        if observed.is_mismatch {
+            if matches!(self.event.body, Some(v1::event::Body::ActionIntent(_))) {
+                self.verdict = Verdict::Unspecified;
+            }
+            self.findings
+                .push(built_in(SESSION_MISMATCH, v1::Severity::Medium));
         }
 
         let is_live = !self.event.history;
@@ -612,6 +621,7 @@ fn is_always_kept(finding: &v1::Finding) -> bool {
         PAID_ABOVE_AUTHORIZATION,
         UNMATCHED_OUTCOME,
         NOT_READ_BY_TOOL_MAPS,
+        SESSION_MISMATCH,
         AWAITS_CONFIRMATION,
         CONFIRMED_IN_AGENT,
         CONFIRMED_WITH_PASSKEY,

@@ -114,6 +114,8 @@ pub(crate) struct Observation<'a> {
     pub(crate) has_other_keys: bool,
     /// Whether it is an intent that the tool maps in force should have read, and have not.
     pub(crate) is_unread: bool,
+    /// Whether it is a report that contradicts its session.
+    pub(crate) is_mismatch: bool,
     /// For a duplicate report of a call, the first report.
     pub(crate) first: Option<FirstReport>,
     now: UnixNanos,
@@ -291,6 +293,7 @@ pub(crate) fn observe<'a>(
                 .is_some_and(|intent| intent.awaited_confirmation),
         has_other_keys: false,
         is_unread: false,
+        is_mismatch: false,
         is_overpaid: false,
         relations: None,
         covering_approval,

@@ -4,23 +4,23 @@
 //! many reports or retries it has. A shell call is the exception: its programs ask while it runs, and
 //! each gets a new token.
 
-use proofline_proto::units::SECOND_NS;
-use proofline_proto::v1::{self, TargetKind, TokenRefusal, Verdict, event::Body};
+use proofline_proto::v1::{self, TokenRefusal, Verdict, event::Body};
+use proofline_proto::{feature::Feature, units::SECOND_NS};
 
-use crate::commands::{containment, token_keys};
+use super::running_calls::{CallCheck, RunningCall, is_contained};
+use crate::commands::token_keys;
 use crate::crypto::hash::Hash;
 use crate::events::decision::MORE_FINDINGS;
 use crate::events::facts::{Observation, calls::EarlierToken};
 use crate::model::event::{is_for_shell_token, is_unasked};
-use crate::model::target::target;
-use crate::state::Ledger;
+use crate::state::{Ledger, live_tokens};
 use crate::storage::store::StoreFault;
 use crate::storage::writes::WriteSet;
 
 /// Answers the token request of an allowed intent.
 pub(super) fn grant(
-    ledger: &Ledger,
-    writes: &WriteSet<'_>,
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_>,
     (collector_id, event): (&str, &v1::Event),
     decision: &v1::Decision,
     observed: &Observation<'_>,
@@ -41,12 +41,44 @@ pub(super) fn grant(
         refused(TokenRefusal::UnknownKey)
     } else if is_for_shell_token(event, ledger.log.version) && !is_running {
         refused(TokenRefusal::Expired)
+    } else if let Some(refusal) = refusal_to_continue(ledger, writes, observed)? {
+        refused(refusal)
     } else if let Some(earlier) = earlier {
         repeated(ledger, writes, event, request, earlier)?
     } else {
-        new_grant(ledger, event, request, decision)
+        let grant = new_grant(ledger, event, request, decision);
+        if Feature::RunningCalls.is_in(ledger.log.version) {
+            live_tokens::add(writes, &event.tenant_id, &grant)?;
+        }
+        grant
     };
     Ok(Some(Box::new(grant)))
+}
+
+/// Checks a call that an earlier entry has allowed.
+fn refusal_to_continue(
+    ledger: &mut Ledger,
+    writes: &WriteSet<'_>,
+    observed: &Observation<'_>,
+) -> Result<Option<TokenRefusal>, StoreFault> {
+    let Some(first) = &observed.first else {
+        return Ok(None);
+    };
+    let allowed = first.decision.as_ref().filter(|it| {
+        it.verdict() == Verdict::Allow && Feature::RunningCalls.is_in(ledger.log.version)
+    });
+    let Some(allowed) = allowed else {
+        return Ok(None);
+    };
+
+    let call = RunningCall {
+        event: observed.event,
+        index: ledger.log.next(),
+        first_report: first.index,
+        approval_index: allowed.relations.as_ref().map_or(0, |it| it.approval_index),
+        token: None,
+    };
+    CallCheck::in_apply(ledger, writes).refusal(call)
 }
 
 fn refusal_by_rules(
@@ -121,16 +153,6 @@ fn repeated(
     } else {
         earlier.grant.clone()
     })
-}
-
-/// Returns whether a containment names a token itself.
-pub(crate) fn is_contained(
-    writes: &WriteSet<'_>,
-    tenant: &str,
-    grant: &v1::TokenGrant,
-) -> Result<bool, StoreFault> {
-    let token = target(TargetKind::Credential, tenant, &grant.token_id);
-    Ok(!containment::cases(writes, &token)?.is_empty())
 }
 
 fn refused(refusal: TokenRefusal) -> v1::TokenGrant {

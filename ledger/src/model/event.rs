@@ -28,6 +28,17 @@ pub(crate) fn is_target_report(event: &v1::Event, version: u32) -> bool {
         && !matches!(event.body, Some(v1::event::Body::ActionIntent(_)) if !is_unasked(event))
 }
 
+/// Returns whether an event is known to ask for a verdict, before its call runs.
+pub(crate) fn is_request(event: &v1::Event) -> bool {
+    use v1::RequestKind::{Call, ReusableCall};
+
+    let is_marked = match &event.request {
+        Some(request) => matches!(request.kind(), Call | ReusableCall),
+        None => !event.tool_maps_digest.is_empty(),
+    };
+    is_marked && matches!(event.body, Some(v1::event::Body::ActionIntent(_))) && !is_unasked(event)
+}
+
 /// Returns whether an event asks for a new token for a running shell call.
 pub(crate) fn is_for_shell_token(event: &v1::Event, version: u32) -> bool {
     Feature::ShellTokens.is_in(version) && proofline_proto::relayed::requests_shell_token(event)

@@ -338,6 +338,15 @@ pub enum Refusal {
         /// Number of the containment.
         containment: u64,
     },
+    /// A seal would lose the outcomes of calls.
+    #[error(
+        "the session {}, so a seal could lose an outcome",
+        count.map_or("may have open calls".to_owned(), |it| format!("has open calls ({it})"))
+    )]
+    OpenCalls {
+        /// `None` if the tenant has too many to tell.
+        count: Option<usize>,
+    },
     /// The command would leave fewer than two registrars.
     #[error("this command would leave fewer than two registrars")]
     LastRegistrars,

@@ -287,7 +287,11 @@ impl<S: WritableStore> Replay<S> {
                     leaf,
                     bytes: rejection.event_bytes,
                     exact: rejected,
-                    sealed_session: rejection.session_id,
+                    rejected_session: Some(Box::new(v1::SessionRef {
+                        session_id: rejection.session_id,
+                        parent_session_id: rejection.parent_session_id,
+                        ..Default::default()
+                    })),
                     private_field: rejection.field,
                 };
                 return self.push_event(index, time, rejection.at, event, exact);

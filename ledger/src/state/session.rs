@@ -125,6 +125,15 @@ impl OpenSession {
         &self.binding.parent
     }
 
+    pub(crate) fn slot(&self) -> Slot {
+        self.slot
+    }
+
+    /// Returns its first and its last entry.
+    pub(crate) fn span(&self) -> (EntryIndex, EntryIndex) {
+        (EntryIndex(self.binding.first_index), self.last)
+    }
+
     pub(crate) fn is_sealed(&self) -> bool {
         self.sealed_at.is_some()
     }

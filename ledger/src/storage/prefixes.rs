@@ -70,6 +70,11 @@ pub(crate) enum Set {
     Exceptions = 31,
     /// Every set of exceptions that a tenant has had, by its digest.
     ExceptionHistory = 32,
+    /// One row without a member: the sessions that handed off to a session before it began.
+    HandOffSenders = 33,
+    /// The access tokens that may not have expired by a running number, and without a member the ends
+    /// of that queue.
+    LiveTokens = 34,
 }
 
 /// Returns whether the set with this number has its rows under a session's scope.

@@ -251,13 +251,16 @@ impl SpawnsRow {
     /// agent is unknown, so all spawners count as parents; otherwise a descendant that starts first
     /// would escape containment.
     pub(crate) fn above(self, agent: Option<&str>) -> impl Iterator<Item = String> {
-        let spawned = self
-            .spawners
-            .into_iter()
-            .filter(move |spawner| agent.is_none_or(|agent| spawner.child_agent == agent));
+        let spawned = self.spawners.into_iter().filter(move |spawner| {
+            spawner.child_agent == ANY_AGENT
+                || agent.is_none_or(|agent| spawner.child_agent == agent)
+        });
         spawned.map(|spawner| spawner.session_id)
     }
 }
+
+/// Stands for the agent of a child that was rejected for its depth. No id has a control character.
+pub(crate) const ANY_AGENT: &str = "\0";
 
 /// A session that reported spawning another, and the child's agent.
 #[derive(Clone, PartialEq, Message)]

@@ -215,6 +215,11 @@ pub(crate) fn bound_credential(session: &[u8]) -> RowKey {
     prefix(Set::SessionCredential, session)
 }
 
+/// The key of the sessions that handed off to a session.
+pub(crate) fn hand_off_senders(session: &[u8]) -> RowKey {
+    prefix(Set::HandOffSenders, session)
+}
+
 /// The key of the collector that remembers a session from one vantage.
 pub(crate) fn served(session: &[u8], vantage: proofline_proto::v1::Vantage) -> RowKey {
     key::join(&[&[Set::SessionCollectors as u8], session, &[vantage as u8]])

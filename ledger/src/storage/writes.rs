@@ -242,8 +242,8 @@ impl<'a> WriteSet<'a> {
         Ok(rows)
     }
 
-    /// Returns the first keys of a table from `from` on, including uncommitted writes. The table's
-    /// rows must never be removed.
+    /// Returns the first keys of a table from `from` on, including uncommitted writes. Rows whose
+    /// removal is not committed are among them.
     pub(crate) fn keys_from(
         &self,
         table: Table,

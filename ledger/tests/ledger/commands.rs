@@ -38,6 +38,7 @@ fn seal(session: &str) -> Action {
         tenant_id: TENANT.to_owned(),
         session_id: session.to_owned(),
         reason: String::new(),
+        force: false,
     })
 }
 

@@ -575,6 +575,7 @@ fn sealed_session_is_contained_without_new_leaf() {
         tenant_id: TENANT.to_owned(),
         session_id: "s".to_owned(),
         reason: "closed".to_owned(),
+        force: false,
     };
     world
         .command(&[RESPONDER], Action::SealSession(seal))

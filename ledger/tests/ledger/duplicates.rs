@@ -153,6 +153,7 @@ fn repeat_after_a_seal_is_only_a_duplicate() {
         tenant_id: TENANT.to_owned(),
         session_id: "s".to_owned(),
         reason: "done".to_owned(),
+        force: false,
     };
     world
         .command(&[RESPONDER], Action::SealSession(seal))

@@ -569,6 +569,7 @@ fn approval_request_ends_with_its_action() {
         tenant_id,
         session_id,
         reason: "a test".to_owned(),
+        force: false,
     };
     let sealed = world
         .command(&[RESPONDER], Action::SealSession(seal))

@@ -26,6 +26,8 @@ mod evidence;
 mod facts;
 mod forgetting;
 mod governing;
+mod hand_offs;
+mod kept_reports;
 mod listing_costs;
 mod listings;
 mod lists;

@@ -482,6 +482,7 @@ fn passkey_cannot_release_halt_all_or_register() {
         tenant_id: TENANT.to_owned(),
         session_id: "s-1".to_owned(),
         reason: "done".to_owned(),
+        force: false,
     };
     for (seed, operator) in [(2, "alice"), (3, "rita")] {
         let phone = Device::new(operator, seed);

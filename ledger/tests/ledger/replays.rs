@@ -427,6 +427,7 @@ impl Script {
                     tenant_id: TENANT.to_owned(),
                     session_id,
                     reason: String::new(),
+                    force: false,
                 };
                 self.command(&[RESPONDER], v1::command::Action::SealSession(seal));
             }

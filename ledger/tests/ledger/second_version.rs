@@ -744,6 +744,7 @@ fn sealed_session_rejections_are_indexed() {
                 tenant_id,
                 session_id,
                 reason: "a test".to_owned(),
+                force: false,
             }),
         )
         .unwrap();

@@ -383,6 +383,7 @@ fn refused_seal_of_old_session_changes_nothing() {
             tenant_id: TENANT.to_owned(),
             session_id: "s".to_owned(),
             reason: String::new(),
+            force: false,
         };
         world.command(&[RESPONDER], Action::SealSession(seal))
     };
@@ -414,6 +415,7 @@ fn containment_keeps_head_of_old_sealed_session() {
         tenant_id: TENANT.to_owned(),
         session_id: "s".to_owned(),
         reason: String::new(),
+        force: false,
     };
     world
         .command(&[RESPONDER], Action::SealSession(seal))

@@ -139,12 +139,21 @@ impl TargetLogs {
 }
 
 /// A reconciliation over the lists so far.
-#[derive(Default)]
 struct TargetWalks {
     reconciler: Reconciler,
     /// Of each walk.
     missing: Vec<Vec<MissingList>>,
     has_gap: bool,
+}
+
+impl Default for TargetWalks {
+    fn default() -> Self {
+        Self {
+            reconciler: Reconciler::for_audit_pack(),
+            missing: Vec::new(),
+            has_gap: false,
+        }
+    }
 }
 
 impl TargetWalks {

@@ -109,6 +109,15 @@ pub fn is_self_test(entry: &LogEntry) -> bool {
     has_built_in(entry, SELF_TEST)
 }
 
+/// Returns whether an entry is a report that contradicts its session, and so says nothing about that.
+#[must_use]
+pub fn is_mismatch(entry: &LogEntry) -> bool {
+    entry
+        .decision
+        .as_ref()
+        .is_some_and(v1::Decision::is_mismatch)
+}
+
 /// Returns what became of a call, if the entry is its first report. Only those count as actions.
 #[must_use]
 pub fn class(entry: &LogEntry) -> Option<ActivityClass> {

@@ -8,6 +8,7 @@
 //! | a report, which is an intent | the call that its decision names in `same_call_as`, or else its own |
 //! | an end, which is an outcome or a target's report of a blocked call | the call that its decision names in `call_index`, or else that of the report with the id that it names |
 //! | an answer to an approval request | the calls that made, repeated or used the request |
+//! | a forced seal | the calls of its session that may have run, and have no outcome |
 //!
 //! The ledger counts a held call and its retry after the approval as two calls, which are *attempts*
 //! here. [`Calls::attempts`] keeps them apart, and [`Calls::whole`] gives them as one call.
@@ -61,6 +62,8 @@ pub struct Calls {
     answers: BTreeMap<(u64, u64), Answer>,
     /// The entry and the request of each answer, by the action that it is for.
     answered_actions: BTreeMap<Name, BTreeSet<(u64, u64)>>,
+    /// The forced seal of each session.
+    seals: BTreeMap<String, End>,
 }
 
 impl<'a> FromIterator<&'a LogEntry> for Calls {
@@ -86,6 +89,7 @@ impl Calls {
                 if self.keys.contains_key(&index) => {}
             Part::Report(report) => self.add_report(session, report),
             Part::End(end) => self.add_end(session, end),
+            Part::Seal(end) => drop(self.seals.insert(session.to_owned(), end)),
             Part::Answer(answer) => {
                 let action = (session.to_owned(), answer.action_digest.clone());
                 let answered = self.answered_actions.entry(action).or_default();
@@ -117,6 +121,7 @@ impl Calls {
         match part {
             Part::Report(report) => report.same_call_as.is_some_and(has),
             Part::Answer(answer) => has(answer.request),
+            Part::Seal(_) => self.attempts().any(|it| it.session == session),
             Part::End(end) => {
                 let named = self.names.get(&(session.to_owned(), end.report_id.clone()));
                 end.stated_attempt.is_some_and(has)
@@ -152,6 +157,11 @@ impl Calls {
                 call.answers.extend(answers.map(|(_, it)| it.clone()));
             }
             call.answers.sort_by_key(|answer| answer.index);
+
+            let is_open = call.outcome().is_none() && call.fate() == Fate::Ran;
+            if let Some(seal) = self.seals.get(&call.session).filter(|_| is_open) {
+                call.add_end(seal.clone());
+            }
             call
         };
         calls.into_values().map(with_answers).collect()

@@ -18,5 +18,5 @@ pub use self::reconciler::{
     CLOCK_SKEW_NS, CreatedCredential, INTENT_WINDOW_S, Lookup, ReconciledAccess, Reconciler,
 };
 pub use self::record::{
-    Source, SourceTally, TargetRecord, is_import_session, is_report, is_token_id,
+    OPEN_SINCE_TAG, Source, SourceTally, TargetRecord, is_import_session, is_report, is_token_id,
 };

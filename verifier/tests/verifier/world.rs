@@ -264,6 +264,7 @@ impl World {
             tenant_id: TENANT.to_owned(),
             session_id: session.to_owned(),
             reason: "closed".to_owned(),
+            force: false,
         };
         let signed = self.signed_command(Action::SealSession(seal), signers);
         self.append(Body::Command(signed), Some(session))

@@ -255,15 +255,10 @@ async fn show(intent: u64, tenant: &str, connection: &Connection) -> Result<Comm
         .into_iter()
         .map(|answer| ("answer", answer));
     let resources = request.intent.iter().flat_map(|it| &it.resources);
-    let commits = request
-        .intent
-        .as_ref()
-        .and_then(|it| it.unknown_commits_notice());
     let fields = names
         .into_iter()
         .zip(row(&request, call_line(&request)))
         .chain(resources.map(|it| ("resource", it.uri.clone())))
-        .chain(commits.map(|notice| ("commits", notice.to_owned())))
         .chain(answers);
     let text = facts(Vec::from_iter(fields)) + &details(&request);
     Ok(CommandOutput::new(text, request))
@@ -316,9 +311,13 @@ fn details(request: &Approval) -> String {
         )
     });
 
+    let notices = request.intent.iter().flat_map(|it| it.approval_notices());
+    let notices = notices.map(|(heading, notice)| format!("{heading}: {}\n", escape(&notice)));
+
     command
         .chain(prompt)
         .chain(targets)
+        .chain(notices)
         .chain(scope)
         .chain(
             request

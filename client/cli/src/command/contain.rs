@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use proofline_client::{CommandError, Link, Reason};
+use proofline_client::{Link, Reason};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::escape;
 use proofline_views::{
@@ -23,7 +23,7 @@ use proofline_views::{
 };
 
 use self::warnings::TargetNote;
-use super::signing::{cover_older_spellings, sign_and_submit};
+use super::signing::{cover_older_spellings, refused_as, sign_and_submit};
 use crate::{
     arguments::{NameArguments, OutputFormat, SigningArguments},
     exit::Exit,
@@ -32,6 +32,8 @@ use crate::{
 
 /// Delay before a broken stream is reopened.
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
+/// The containment is in force, and its report must not wait long.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The target of a containment, and its action.
 #[derive(Debug, Subcommand)]
@@ -368,7 +370,7 @@ async fn stop(mut command: StopCommand, connection: &Connection) -> Result<Comma
         );
     }
 
-    let (continuing, continuing_sessions) = continuing::of(&began, connection).await;
+    let continuing = continuing::of(&began, LOOKUP_TIMEOUT, connection).await;
     let (open, open_calls) = open_calls::of(began.containment_id, &tenant, &quick_connection).await;
 
     // Messages have had no time to be delivered, but some never will be.
@@ -381,14 +383,12 @@ async fn stop(mut command: StopCommand, connection: &Connection) -> Result<Comma
         open_calls,
         uncovered_credentials,
         containment: began,
-        continuing_sessions,
+        continuing_sessions: continuing.sessions,
         proven,
         checkpoint_size,
     };
-    Ok(CommandOutput::new(
-        format!("{doubt}{text}{unreached}{continuing}{open}"),
-        report,
-    ))
+    let text = format!("{doubt}{text}{unreached}{}{open}", continuing.text);
+    Ok(CommandOutput::new(text, report).with_exit(continuing.exit))
 }
 
 pub(super) async fn run(
@@ -448,13 +448,6 @@ fn in_use(identities: &[v1::IdentityInUse]) -> String {
     }
     text.push_str("--with-identities stops them, too, in every session\n");
     text
-}
-
-fn refused_as(error: &anyhow::Error) -> Option<Reason> {
-    match error.downcast_ref()? {
-        CommandError::Call(error) => error.refusal().map(|refusal| refusal.reason),
-        _ => None,
-    }
 }
 
 fn target_line(target: &v1::Target) -> String {

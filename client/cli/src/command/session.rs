@@ -3,8 +3,12 @@
 pub(crate) mod blast_radius;
 pub(super) mod filter;
 
+use std::time::Duration;
+
+use crate::arguments::seconds;
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use proofline_client::Reason;
 use proofline_client::SessionName;
 use proofline_proto::{
     logs,
@@ -27,6 +31,8 @@ use crate::{
 const HEADINGS: [&str; 8] = [
     "SESSION", "AGENT", "PERSON", "PARENT", "ENTRIES", "FIRST", "LAST", "STATE",
 ];
+
+const SEAL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SessionCommand {
@@ -75,6 +81,12 @@ pub(crate) enum SessionCommand {
         /// Reason, recorded in the log
         #[arg(long)]
         reason: String,
+        /// Seconds to wait for the outcomes of its open calls
+        #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
+        wait: Duration,
+        /// Do not wait, and record those outcomes as unknown; needs apply version 7
+        #[arg(long, conflicts_with = "wait")]
+        force: bool,
         #[command(flatten)]
         signing: SigningArguments,
     },
@@ -110,6 +122,8 @@ pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Res
         SessionCommand::Seal {
             session,
             reason,
+            wait,
+            force,
             signing,
         } => {
             let name = views::names::session(&session.tenant, &session.session, connection).await?;
@@ -127,11 +141,38 @@ pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Res
                 tenant_id,
                 session_id,
                 reason,
+                force,
             };
-            let submitted = submit(Action::SealSession(seal), &signing, connection).await;
+            let submitted = seal_when_idle(seal, wait, &signing, connection).await;
             suggestion::with_suggestion(submitted, &name, connection).await
         }
         SessionCommand::BlastRadius(arguments) => blast_radius::run(arguments, connection).await,
+    }
+}
+
+/// Submits a seal until the session has no open call, or the time is over.
+async fn seal_when_idle(
+    seal: v1::SealSession,
+    wait: Duration,
+    signing: &SigningArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let deadline = std::time::Instant::now() + wait;
+    let mut notice = Some("waiting for the outcomes of the session's open calls");
+    loop {
+        let submitted = submit(Action::SealSession(seal.clone()), signing, connection).await;
+        let reason = submitted
+            .as_ref()
+            .err()
+            .and_then(super::signing::refused_as);
+        if reason != Some(Reason::OpenCalls) || std::time::Instant::now() >= deadline {
+            return submitted;
+        }
+
+        if let Some(notice) = notice.take() {
+            errln!("{notice}");
+        }
+        tokio::time::sleep(SEAL_RETRY_DELAY).await;
     }
 }
 

@@ -97,6 +97,14 @@ pub(crate) async fn submit(
     Ok(sign_and_submit(action, signing, connection).await?.into())
 }
 
+/// Returns why the ledger has refused a command.
+pub(super) fn refused_as(error: &anyhow::Error) -> Option<Reason> {
+    match error.downcast_ref()? {
+        CommandError::Call(error) => error.refusal().map(|refusal| refusal.reason),
+        _ => None,
+    }
+}
+
 /// Signs an action with every signer, and submits it or writes it to a file.
 pub(super) async fn sign_and_submit(
     action: Action,

@@ -170,12 +170,25 @@ review_token_sha256 = "{hashlib.sha256(REVIEWER.encode()).hexdigest()}"
         admin.create("/api/v1/namespaces", {"metadata": {"name": "shop"}})
         admin.create(CONFIG_MAPS, {"metadata": {"name": "prices"}})
 
+        # No controller aggregates the roles `view` and `edit` here.
         rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/shop"
-        for scope, verbs in {"read": ["get", "list", "watch"], "write": ["create", "patch", "delete"]}.items():
-            named = {"metadata": {"name": scope}}
-            admin.create(f"{rbac}/roles", named | {"rules": [{"apiGroups": [""], "resources": ["configmaps"], "verbs": verbs}]})
+        for scope, role in {"read": "view", "write": "edit"}.items():
             group = {"kind": "Group", "name": f"proofline:k8s:{scope}"}
-            admin.create(f"{rbac}/rolebindings", named | {"roleRef": {"kind": "Role", "name": scope}, "subjects": [group]})
+            reference = {"kind": "ClusterRole", "name": f"system:aggregate-to-{role}"}
+            admin.create(f"{rbac}/rolebindings", {"metadata": {"name": scope}, "roleRef": reference, "subjects": [group]})
+
+        shop = "/api/v1/namespaces/shop"
+        admin.create(f"{shop}/secrets", {"metadata": {"name": "db"}})
+        admin.create(f"{shop}/serviceaccounts", {"metadata": {"name": "default"}})
+        pod = {"metadata": {"name": "web"}, "spec": {"containers": [{"name": "web", "image": "web"}]}}
+        admin.create(f"{shop}/pods", pod)
+        assert admin.send("PUT", f"{shop}/pods/web/status", pod | {"status": {"phase": "Running"}}) == 200, admin.body
+
+    def install_chart(self, chart: Path) -> None:
+        chart.mkdir()
+        (chart / "Chart.yaml").write_text("apiVersion: v2\nname: shop\nversion: 1.0.0\n")
+        (LAB / "admin").write_text(kubeconfig("https://127.0.0.1:6443", f"users: [{{ name: agent, user: {{ token: '{ADMIN}' }} }}]"))
+        run("helm", "install", "shop", str(chart), "--kubeconfig", str(LAB / "admin"))
 
     def add_admission_webhook(self) -> None:
         root = base64.b64encode(CERTIFICATE.read_bytes()).decode()

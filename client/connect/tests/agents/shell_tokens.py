@@ -193,6 +193,44 @@ class ShellTokens(unittest.TestCase):
             (HOME / ".kube/config").write_text("users:\n- name: dana\n  user:\n    token: standing\n")
             self.assertRegex(run("proofline-guard", "doctor", "claude-code"), r"warning .*/\.kube/config")
 
+    def test_3_previews_work_at_once_or_after_an_approval(self) -> None:
+        agent = AGENTS[0]
+        lab.install_chart(PROJECT / "chart")
+        (PROJECT / "cm.yaml").write_text("{ apiVersion: v1, kind: ConfigMap, metadata: { name: preview } }")
+
+        # The lab has no kubelet, so a stream that is authorized then finds no host.
+        expected = {
+            "kubectl diff -f cm.yaml": "name: preview",
+            "kubectl apply --dry-run=server -f cm.yaml": "server dry run",
+            "kubectl port-forward pod/web 18080:80": "does not have a host assigned",
+            "kubectl attach web": "does not have a host assigned",
+            "helm list": "deployed",
+            "helm status shop": "STATUS: deployed",
+            "helm history shop": "Install complete",
+            "helm test shop": "TEST SUITE: None",
+            "helm upgrade shop ./chart --dry-run=server": "pending-upgrade",
+        }
+        turns: list[Turn] = [agent.shell(f"{command} > {number}.out 2>&1") for number, command in enumerate(expected)]
+        with connected(agent):
+            MODEL.script = Script([*turns, *approved(agent.shell("kubectl get secret db -o yaml > secret.out 2>&1"))])
+            agent.run(MODEL.address)
+
+        self.assertIn("kind: Secret", output("secret"))
+        for number, (command, words) in enumerate(expected.items()):
+            with self.subTest(command):
+                self.assertIn(words, output(str(number)))
+
+    def test_3_script_beside_an_exception_gets_no_writing_token(self) -> None:
+        agent = AGENTS[0]
+        ledger.admin("rules", "activate", "--except", "kubectl annotate", "--days", "1", "--reason", "test")
+        annotate = "kubectl annotate --overwrite configmap prices t=2"
+        with connected(agent):
+            MODEL.script = Script([agent.shell(f"{annotate} > alone.out 2>&1"), agent.shell(f"{annotate}; sh tidy.sh > beside.out 2>&1")])
+            agent.run(MODEL.address)
+
+        self.assertIn("annotated", output("alone"))
+        self.assertIn("cannot delete", output("beside"))
+
     def test_4_admission_webhook_serves_no_write_after_a_containment(self) -> None:
         with writing_token() as (client, session):
             report_times("no webhook", client)
@@ -204,15 +242,21 @@ class ShellTokens(unittest.TestCase):
             self.assertEqual({write(client) for _ in range(25)}, {403})
             self.assertIn("contained", client.body)
 
-    def test_5_authorization_webhook_serves_nothing_after_a_containment_or_the_call(self) -> None:
+    def test_5_authorization_webhook_serves_nothing_after_a_containment_a_withdrawal_or_the_call(self) -> None:
         lab.replace_it_with_authorization_webhook()
         with writing_token() as (client, session):
-            self.assertEqual(client.send("GET", "/api/v1/namespaces/shop/secrets"), 403, "RBAC still decides")
+            self.assertEqual(client.send("GET", "/api/v1/namespaces/default/secrets"), 403, "RBAC still decides")
             self.check_outage(client, read)
             report_times("authorization webhook", client)
 
             ledger.admin("contain", "suspend", session, "--reason", "test")
             self.assertEqual({request(client) for request in [read, write] * 25}, {403})
+
+        with writing_token() as (client, _):
+            self.assertEqual(write(client), 201)
+            ledger.admin("approval", "withdraw", re.findall(r"needs approval (\d+)", MODEL.script.received())[-1], "--reason", "test")
+            self.assertEqual(write(client), 403)
+            self.assertIn("withdrawn", client.body)
 
         with writing_token() as (client, _):
             self.assertEqual(read(client), 200)

@@ -441,8 +441,8 @@ impl ApprovalsScreen {
                         }
                     }
                 }
-                @if let Some(notice) = intent.unknown_commits_notice() {
-                    dt { "Commits" }
+                @for (heading, notice) in intent.approval_notices() {
+                    dt { (heading) }
                     dd { (notice) }
                 }
                 @if intent.requested_records > 0 {

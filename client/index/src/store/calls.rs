@@ -80,6 +80,12 @@ impl TenantWriter<'_> {
                 it.stated_attempt.is_none().then_some(&it.report_id),
             ),
             Part::Answer(it) => ([Some(it.request), None], Some(&it.action_digest)),
+            Part::Seal(_) => {
+                let query = "SELECT DISTINCT call FROM call_links WHERE session = ?";
+                let mut query = self.database.prepare_cached(query)?;
+                let calls = query.query_map([self.session(session)], |row| row.get(0))?;
+                return calls.collect();
+            }
         };
         let entries = entries.into_iter().flatten();
         let earlier: Vec<_> = entries

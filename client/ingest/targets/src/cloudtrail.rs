@@ -84,6 +84,7 @@ pub(crate) fn read(record: Fields<'_>) -> Result<AuditRecord, RecordError> {
     let token = token.filter(|id| operation == "AssumeRoleWithWebIdentity" && is_token_id(id));
 
     Ok(AuditRecord::Request(Box::new(Request {
+        ended_unix_ns: None,
         format: Format::CloudTrail,
         id: record
             .first_text(&["eventID", "requestID"])

@@ -106,6 +106,8 @@ pub(crate) fn read(event: Fields<'_>) -> Result<AuditRecord, RecordError> {
         format: Format::Kubernetes,
         id: event.text("auditID").unwrap_or("").to_owned(),
         unix_ns: event.unix_ns(&TIMES).ok_or(RecordError::Field(TIMES[0]))?,
+        ended_unix_ns: end_of_stream(event, operation)
+            .filter(|_| has_token && status == OutcomeStatus::Succeeded),
         stage: Stage::Only,
         // An access token names an agent, or a person as the ledger does already.
         identity: user.map(|name| {
@@ -124,6 +126,16 @@ pub(crate) fn read(event: Fields<'_>) -> Result<AuditRecord, RecordError> {
         region: String::new(),
         issued,
     })))
+}
+
+/// Returns when a watch, a shell, a tunnel or a followed log has ended.
+fn end_of_stream(event: Fields<'_>, operation: &str) -> Option<u64> {
+    let subresource = event.text("objectRef.subresource").unwrap_or("");
+    let stays_open = operation == "watch" || subresource == "log" || STREAMS.contains(&subresource);
+    let is_over = event.text("stage") == Some("ResponseComplete");
+    event
+        .unix_ns(&["stageTimestamp"])
+        .filter(|_| stays_open && is_over)
 }
 
 /// Returns `NAMESPACE/RESOURCE/NAME/SUBRESOURCE`, as far as the request has them.

@@ -6,7 +6,7 @@ use proofline_proto::{
     v1::{self, OutcomeStatus, PrincipalKind, event::Body},
 };
 use proofline_tools::Pseudonyms;
-use proofline_verifier::model::targets::{digest, is_token_id};
+use proofline_verifier::model::targets::{OPEN_SINCE_TAG, digest, is_token_id};
 use prost::Message as _;
 use serde_json::json;
 
@@ -96,7 +96,26 @@ impl AuditMapping {
             };
             misformed(&event).map_or(Ok(event), |part| Err(RecordError::Malformed(part)))
         };
-        accesses.chain(issuance).map(event).collect()
+        let events = accesses.chain(issuance).map(event);
+        let mut events = events.collect::<Result<Vec<_>, _>>()?;
+
+        let end = events.first().and_then(|it| self.end_of(request, it));
+        events.extend(end);
+        Ok(events)
+    }
+
+    /// Returns the report that a request stayed open until a time.
+    fn end_of(&self, request: &Request, start: &v1::Event) -> Option<v1::Event> {
+        let mut end = v1::Event {
+            observed_unix_ns: request.ended_unix_ns?,
+            event_id: event_id(request, "end", &self.digest_key),
+            ..start.clone()
+        };
+        if let Some(Body::DataAccess(access)) = &mut end.body {
+            let tag = format!("{OPEN_SINCE_TAG}{}", request.unix_ns);
+            access.resource.as_mut()?.tags.push(tag);
+        }
+        Some(end)
     }
 
     /// Returns the gap that a lost record leaves. Only a keyed hash of its remains enters the log:

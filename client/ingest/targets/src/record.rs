@@ -30,6 +30,8 @@ pub struct Request {
     /// The target's id. It may be the client's choice, and so need not be unique.
     pub(crate) id: String,
     pub(crate) unix_ns: u64,
+    /// When a request ended that stayed open, such as a watch.
+    pub(crate) ended_unix_ns: Option<u64>,
     pub stage: Stage,
 
     pub(crate) identity: Option<Identity>,

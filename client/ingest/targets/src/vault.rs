@@ -106,6 +106,7 @@ pub(crate) fn read(entry: Fields<'_>) -> Result<AuditRecord, RecordError> {
     let access = Access::new(resource, verb(entry, operation, path));
 
     Ok(AuditRecord::Request(Box::new(Request {
+        ended_unix_ns: None,
         format: Format::Vault,
         id: id.to_owned(),
         unix_ns,

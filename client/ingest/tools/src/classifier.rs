@@ -28,6 +28,7 @@ use crate::{
     target::{CallTargets, TargetFinder},
     verbs::verb_by_name,
     workspace::Workspace,
+    writing_scope::WritingNeed,
 };
 
 pub use crate::outline::UNREADABLE;
@@ -158,6 +159,7 @@ pub struct CallReading {
     pub unreadable: Vec<UnreadableValue>,
     /// Its targets, and how far its result is to be trusted.
     pub targets: CallTargets,
+    pub(crate) writing_needs: Vec<WritingNeed>,
 }
 
 /// The effects of a call, as its result shows them.
@@ -439,6 +441,7 @@ impl<'a> CallClassifier<'a> {
             outline,
             only_reads,
             risks,
+            writing_needs,
             ..
         } = reading;
         intent.outline = self
@@ -461,6 +464,7 @@ impl<'a> CallClassifier<'a> {
             },
             unreadable,
             targets,
+            writing_needs,
         }
     }
 

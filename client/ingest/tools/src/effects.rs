@@ -402,6 +402,7 @@ impl<'a> Walker<'a> {
         }
         self.depth += 1;
         let output = if self.run_indirect(program, words, context) {
+            self.effects.note_unread_code();
             Stream::Unknown
         } else {
             self.run_program(program, words, context)
@@ -429,6 +430,10 @@ impl<'a> Walker<'a> {
 
         let outer = self.open_step(&command, known);
         let output = self.judge(&command, known);
+        let effect = self.effects.outline.current_effect();
+        for need in &mut self.effects.writing_needs {
+            need.add(program, &command.invocation, effect);
+        }
         self.effects.outline.close(&outer);
         output
     }

@@ -67,6 +67,7 @@ mod text_search;
 mod token;
 mod verbs;
 mod workspace;
+mod writing_scope;
 
 pub use classifier::{
     Call, CallClassifier, CallEffects, CallIntent, CallReading, UNREADABLE, UnreadCall,

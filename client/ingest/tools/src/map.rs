@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, str::FromStr, sync::LazyLock};
 
-use proofline_proto::v1::{ActionIntent, ActionVerb, Tool};
+use proofline_proto::v1::{ActionVerb, Tool};
 use serde::Deserialize;
 
 use crate::{
@@ -88,7 +88,7 @@ pub struct ToolMap {
     #[serde(default)]
     pub(crate) works_on_main: Vec<String>,
     #[serde(default)]
-    shell_token: ShellPolicies,
+    pub(crate) shell_token: ShellPolicies,
     #[serde(skip)]
     pub(crate) has_outlines: bool,
     /// Whether an amount without units is unreadable.
@@ -372,17 +372,23 @@ impl ToolMap {
         tools.get(tool)?.token.as_ref()
     }
 
-    /// Returns the token that a shell call's programs get for an audience, and whether it has the
-    /// writing scopes.
+    /// Returns the token of a shell call for an audience, with or without the writing scopes.
     #[doc(hidden)]
     #[must_use]
-    pub fn shell_token(&self, audience: &str, call: &ActionIntent) -> Option<(&TokenPolicy, bool)> {
+    pub fn shell_token(&self, audience: &str, may_write: bool) -> Option<&TokenPolicy> {
         let policy = self.shell_token.0.get(audience)?;
-        Some(if policy.is_changed_by(call) {
-            (&policy.write, true)
+        Some(if may_write {
+            &policy.write
         } else {
-            (&policy.read, false)
+            &policy.read
         })
+    }
+
+    /// Returns whether the shell of any agent gets tokens.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_shell_tokens(&self) -> bool {
+        !self.shell_token.0.is_empty()
     }
 
     /// Returns the audiences for which an agent's shell gets tokens.
@@ -397,7 +403,7 @@ impl ToolMap {
     /// Returns whether any tool or shell gets an access token.
     #[must_use]
     pub fn has_tokens(&self) -> bool {
-        self.specs(None).any(|tool| tool.token.is_some()) || !self.shell_token.0.is_empty()
+        self.specs(None).any(|tool| tool.token.is_some()) || self.has_shell_tokens()
     }
 
     /// Marks the map as one that the log has.

@@ -83,6 +83,10 @@ impl OutlineBuilder {
         Some(self.steps.get(self.current?)?.to_string())
     }
 
+    pub(crate) fn current_effect(&mut self) -> CallEffect {
+        self.step().map(|it| it.effect()).unwrap_or_default()
+    }
+
     /// Raises the effect of the current step.
     pub(crate) fn add_effect(&mut self, effect: CallEffect) {
         if let Some(step) = self.step() {

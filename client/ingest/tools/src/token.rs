@@ -1,13 +1,12 @@
 //! The access tokens that a tool map gives to a tool, and to the programs of a shell.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use proofline_format::{is_token_access, limits::TOKEN_LIFETIME_MAX_S};
-use proofline_proto::v1::{self, CallEffect};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::program::program_name;
+use crate::writing_scope::Writers;
 
 /// Ends an agent's name that stands for all identities under a caller's table.
 const ANY_IDENTITY: &str = "~*";
@@ -150,7 +149,8 @@ pub(crate) struct ShellPolicy {
     pub(crate) read: TokenPolicy,
     /// It has the reading scopes too.
     pub(crate) write: TokenPolicy,
-    programs: Vec<String>,
+    /// `None` without writing scopes.
+    pub(crate) writers: Option<Arc<Writers>>,
 }
 
 #[derive(Deserialize)]
@@ -162,6 +162,8 @@ struct WrittenShellPolicy {
     write: Vec<String>,
     #[serde(default)]
     programs: Vec<String>,
+    #[serde(default)]
+    commands: Vec<String>,
     #[serde(default = "lifetime_s")]
     lifetime_s: u32,
     #[serde(rename = "type")]
@@ -171,28 +173,11 @@ struct WrittenShellPolicy {
 }
 
 impl ShellPolicy {
-    /// Returns whether the rules saw one of its programs change something. A step that shows a secret,
-    /// or that is not understood, may change nothing.
-    pub(crate) fn is_changed_by(&self, intent: &v1::ActionIntent) -> bool {
-        use CallEffect::{Change, Destroy, Discard, Open, Publish, Rewrite, Routine, Sensitive};
-
-        let mut steps = intent.outline.iter().flat_map(|outline| &outline.steps);
-        steps.any(|step| {
-            self.programs.contains(&step.program)
-                && matches!(
-                    step.effect(),
-                    Routine | Change | Publish | Sensitive | Discard | Rewrite | Open | Destroy
-                )
-        })
-    }
-
     fn new(audience: &str, written: WrittenShellPolicy) -> Result<Self, String> {
         if written.write.is_empty() != written.programs.is_empty() {
             return Err("give both the `write` scopes and the `programs` that get them".into());
         }
-        if let Some(name) = written.programs.iter().find(|it| program_name(it) != **it) {
-            return Err(format!("write {name:?} without directory or suffix"));
-        }
+        let writers = Writers::new(&written.programs, &written.commands)?;
 
         let with_scopes = |scopes| {
             TokenPolicy::try_from(WrittenPolicy {
@@ -207,7 +192,7 @@ impl ShellPolicy {
         Ok(Self {
             read: with_scopes(written.read.clone())?,
             write: with_scopes([written.read.as_slice(), &written.write].concat())?,
-            programs: written.programs,
+            writers: (!written.write.is_empty()).then(|| Arc::new(writers)),
         })
     }
 }

@@ -181,7 +181,8 @@ impl Proposer {
             privacy = collector.privacy().cloned();
             has_content_queue = collector.content().is_some();
 
-            if has_enough && intents.is_empty() && !collector.has_backlog() {
+            let has_work = collector.has_backlog() || collector.retry_wait().is_some();
+            if has_enough && intents.is_empty() && !has_work {
                 unused.push((signer.on_lane(number), path));
                 continue;
             }

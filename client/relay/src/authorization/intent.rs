@@ -191,7 +191,13 @@ impl IntentBuilder {
                 .and_then(|set| set.rule_for_alias(alias, &body.tool));
             classifier = classifier.with_alias(&call, alias, rule);
         }
-        let reading = classifier.with_hints(hints.as_ref()).read(&call);
+        let mut reading = classifier.with_hints(hints.as_ref()).read(&call);
+        if body.via == VIA_HOOK {
+            let agent = session.attribution.agent.as_ref();
+            let agent = agent.map_or("", |it| &it.agent_id);
+            maps.tools
+                .tag_writing_scopes(&mut reading, agent, maps.apply_version);
+        }
 
         // Commit last, so that an invalid request binds nothing.
         let config = &self.registration.config;

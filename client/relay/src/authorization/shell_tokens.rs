@@ -1,7 +1,7 @@
 //! Access tokens for the programs that a shell call starts.
 //!
 //! The rule: a program gets a token only while its call is allowed and open, and only with the scopes
-//! that the signed map gives to what the rules saw.
+//! that the signed map gives to what the rules or an approver saw. The intent's tags say which.
 //!
 //! 1. The guard gets a *ticket* with the verdict. It names the call and an expiry, and has a MAC under
 //!    the tenant's key. So no relay stores it, and each can check it.
@@ -131,9 +131,12 @@ impl ShellTokens {
         }
 
         let deadline = Instant::now() + TIMEOUT;
-        let mut event = self.open_call(&ticket, deadline).await?;
-        let found = action_of(&event).and_then(|call| maps.tools.shell_token(audience, call));
-        let (policy, may_write) = found
+        let (mut event, is_approved) = self.open_call(&ticket, deadline).await?;
+        let may_write = action_of(&event)
+            .is_some_and(|call| call.writing_audiences(is_approved).any(|it| it == audience));
+        let policy = maps
+            .tools
+            .shell_token(audience, may_write)
             .ok_or_else(|| refusal(format!("no tool map has a [shell_token] for {audience:?}")))?;
 
         let request = self.issuer.request_under(policy, &maps, &event);
@@ -153,8 +156,13 @@ impl ShellTokens {
         })
     }
 
-    /// Returns the ticket's call as a report that repeats it.
-    async fn open_call(&self, ticket: &Ticket, deadline: Instant) -> Result<v1::Event, ApiError> {
+    /// Returns the ticket's call as a report that repeats it, and whether a second person has approved
+    /// this very call.
+    async fn open_call(
+        &self,
+        ticket: &Ticket,
+        deadline: Instant,
+    ) -> Result<(v1::Event, bool), ApiError> {
         if ticket.exp <= now_s() {
             return Err(ended());
         }
@@ -171,7 +179,9 @@ impl ShellTokens {
         if own.is_some_and(|it| it.outcome.is_some()) {
             return Err(ended());
         }
-        let (record, _) = record_of(&open)?.ok_or_else(ended)?;
+        let (record, decision) = record_of(&open)?.ok_or_else(ended)?;
+        let mut findings = decision.receipt.findings.iter();
+        let is_approved = findings.any(|it| it.kind() == v1::FindingKind::Approved);
 
         // As a reusable id, it would begin a new call if this one has just ended. Without a memory,
         // it does not count as another relay's part of the session.
@@ -182,7 +192,7 @@ impl ShellTokens {
         };
         let request = event.request.get_or_insert_default();
         request.set_kind(RequestKind::Call);
-        Ok(event)
+        Ok((event, is_approved))
     }
 
     fn sign(&self, ticket: &Ticket) -> Result<String, Fault> {

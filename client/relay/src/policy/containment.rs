@@ -309,9 +309,20 @@ impl CacheState {
         if !self.rules_out(event) {
             self.alter(&session.session_id);
         }
-        if let Some(Body::SubAgentSpawned(spawned)) = &event.body {
-            self.touch(&spawned.child_session_id);
-            self.alter(&spawned.child_session_id);
+        if let Some(
+            Body::SubAgentSpawned(v1::SubAgentSpawned {
+                child_session_id: next,
+                ..
+            })
+            | Body::HandedOff(v1::HandedOff {
+                to_session_id: next,
+                ..
+            }),
+        ) = &event.body
+            && !next.is_empty()
+        {
+            self.touch(next);
+            self.alter(next);
         }
     }
 

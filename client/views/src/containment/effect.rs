@@ -112,8 +112,8 @@ pub struct EffectReport {
     pub effect: ContainmentEffect,
     /// The entries that followed the containment.
     pub entries: Vec<EffectEntry>,
-    /// For a credential: the sessions that reported using it, and are not stopped. Absent if that
-    /// is not known.
+    /// The sessions that got work from its target, or used that credential, and are not stopped.
+    /// Absent if that is not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub continuing_sessions: Option<Vec<String>>,
     /// Each outlet that follows the tenant. Absent if they could not be listed.

@@ -91,8 +91,8 @@ pub struct NewContainment {
     pub proven: bool,
     /// The size of the checkpoint that proves the command's entry. Null if `proven` is false.
     pub checkpoint_size: Option<Decimal>,
-    /// For a credential: the sessions that reported using it, and are not stopped. Absent if that
-    /// is not known.
+    /// The sessions that got work from its target, or used that credential, and are not stopped.
+    /// Absent if that is not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub continuing_sessions: Option<Vec<String>>,
     /// Absent if they could not be listed.

@@ -49,6 +49,9 @@ pub struct TargetAccess {
     pub index: Decimal,
     /// When it happened, by the target's clock.
     pub happened_unix_ns: Decimal,
+    /// Present if that was the end of a request that stayed open, such as a watch: when it began.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub open_since_unix_ns: Option<Decimal>,
     /// `refused`, `unknown-token`, `never-asked`, `after-containment`, `confirmed`, `after-denial`
     /// or `beyond-call`.
     #[serde(serialize_with = "class_name")]
@@ -197,7 +200,10 @@ impl TargetAccess {
             "credential_request" => "log in at",
             other => other,
         };
-        format!("{verb} {}", self.resource)
+        let since = self.open_since_unix_ns.map_or_else(String::new, |since| {
+            format!(", open since {}", describe::time(since.0))
+        });
+        format!("{verb} {}{since}", self.resource)
     }
 
     /// Says what limits the certainty of its class.
@@ -222,6 +228,7 @@ impl TargetAccess {
         Self {
             index: record.index.into(),
             happened_unix_ns: record.unix_ns.into(),
+            open_since_unix_ns: record.open_since_unix_ns.map(Decimal),
             class: access.class,
             agent_id: record.agent,
             subject: record.identity.subject,

@@ -21,6 +21,7 @@ mod discovery;
 mod drill;
 mod extreme_values;
 mod governing;
+mod handed_work;
 mod histories;
 mod interop;
 mod later_release;

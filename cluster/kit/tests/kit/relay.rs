@@ -16,6 +16,7 @@ mod editors;
 mod event_forms;
 mod exceptions;
 mod judging;
+mod kept_reports;
 mod learned_limits;
 mod limits;
 mod listener;

@@ -799,6 +799,7 @@ async fn about_the_state_of(kit: &Kit, identity: &str, tenant: &str) -> Vec<Call
         tenant_id: of(),
         session_id: "s".to_owned(),
         reason: "a test".to_owned(),
+        force: false,
     };
     let command = v1::Command {
         action: Some(Action::SealSession(seal)),

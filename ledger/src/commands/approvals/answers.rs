@@ -15,8 +15,10 @@ use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
 use crate::state::Ledger;
 use crate::state::approval_scope;
+use crate::state::blocked_calls::BlockedCallRow;
 use crate::storage::key;
 use crate::storage::row::{ApprovalRow, OperatorRow};
+use crate::storage::sets;
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
@@ -294,8 +296,11 @@ fn withdraw(
     let was_covering = Feature::ApprovalScopes.is_in(ledger.log.version)
         && row.used_by.is_some()
         && close_scope(ledger, writes, &row)?;
+    let ends_call = Feature::RunningCalls.is_in(ledger.log.version)
+        && row.withdrawn_by.is_none()
+        && may_be_running(writes, &row, now)?;
     let already = match row.verdict() {
-        v1::Verdict::Allow if was_covering => None,
+        v1::Verdict::Allow if was_covering || ends_call => None,
         v1::Verdict::Allow if row.used_by.is_some() => Some("used"),
         v1::Verdict::Allow if row.withdrawn_by.is_some() => Some("withdrawn"),
         v1::Verdict::Allow if row.expires_unix_ns <= now.0 => Some("expired"),
@@ -317,4 +322,19 @@ fn withdraw(
     row.withdrawn_by = Some(index.0);
     writes.put(Table::Approvals, key, &row);
     Ok(())
+}
+
+/// Returns whether the call that has used an approval may still run. A later report of a call is
+/// remembered like a blocked one.
+fn may_be_running(
+    writes: &WriteSet<'_>,
+    approval: &ApprovalRow,
+    now: UnixNanos,
+) -> Result<bool, StoreFault> {
+    let Some(call) = approval.used_by.map(EntryIndex) else {
+        return Ok(false);
+    };
+    let unresolved = sets::unresolved(&approval.tenant_id, call);
+    Ok(writes.has(Table::Unresolved, &unresolved)?
+        || BlockedCallRow::find(writes, call, now)?.is_some_and(|it| !it.has_run))
 }

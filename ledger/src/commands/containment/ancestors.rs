@@ -6,7 +6,7 @@ use crate::limits::{sessions_above_max, spawners_max};
 use crate::model::event::{facts_tenant, is_identifier};
 use crate::state::session::{SessionCache, SessionClaim};
 use crate::storage::key;
-use crate::storage::row::{Spawner, SpawnsRow};
+use crate::storage::row::{ANY_AGENT, Spawner, SpawnsRow};
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
@@ -23,18 +23,39 @@ pub(crate) fn note_spawn(
         return Ok(());
     }
 
-    let key = key::scoped(&facts_tenant(event), &spawned.child_session_id);
-    let mut row = writes
-        .read::<SpawnsRow>(Table::Spawns, &key)?
-        .unwrap_or_default();
-
     let spawner = Spawner {
         session_id: claim.id.to_owned(),
         child_agent: spawned.child_agent_id.clone(),
     };
+    let child = key::scoped(&facts_tenant(event), &spawned.child_session_id);
+    add_spawner(writes, &child, spawner)
+}
+
+/// Keeps the parent of a session that was rejected for its depth. Its descendants can still begin,
+/// and so stay below their ancestors.
+pub(crate) fn note_too_deep(
+    writes: &mut WriteSet<'_>,
+    tenant: &str,
+    session: &v1::SessionRef,
+) -> Result<(), StoreFault> {
+    let spawner = Spawner {
+        session_id: session.parent_session_id.clone(),
+        child_agent: ANY_AGENT.to_owned(),
+    };
+    add_spawner(writes, &key::scoped(tenant, &session.session_id), spawner)
+}
+
+fn add_spawner(
+    writes: &mut WriteSet<'_>,
+    child: &[u8],
+    spawner: Spawner,
+) -> Result<(), StoreFault> {
+    let mut row = writes
+        .read::<SpawnsRow>(Table::Spawns, child)?
+        .unwrap_or_default();
     if row.spawners.len() < spawners_max() && !row.spawners.contains(&spawner) {
         row.spawners.push(spawner);
-        writes.put(Table::Spawns, key, &row);
+        writes.put(Table::Spawns, child, &row);
     }
     Ok(())
 }
@@ -64,7 +85,7 @@ pub(crate) fn with_ancestors(
 }
 
 /// Returns a session's direct parents: the declared parent and the sessions that spawned it.
-fn parents(
+pub(super) fn parents(
     sessions: &mut SessionCache,
     writes: &WriteSet<'_>,
     claim: SessionClaim<'_>,

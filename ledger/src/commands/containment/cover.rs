@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 
 use proofline_proto::feature::Feature;
+use proofline_proto::relayed::instance_of_product;
 use proofline_proto::v1::{self, TargetKind};
 
-use super::ancestors::with_ancestors;
+use super::{ancestors::with_ancestors, hand_offs};
 use crate::limits::sessions_above_max;
 use crate::model::target::{event_targets, target, target_key};
 use crate::state::Ledger;
@@ -33,6 +34,8 @@ pub(crate) struct Coverage {
     pub(super) of_sessions: BTreeSet<u64>,
     /// The event's session, then its ancestors.
     pub(crate) sessions: Vec<String>,
+    /// The further sessions that hand-offs lead up to.
+    pub(crate) senders: Vec<String>,
 }
 
 impl Coverage {
@@ -132,27 +135,13 @@ pub(crate) fn cover_of_event(
     agent: &str,
 ) -> Result<Coverage, StoreFault> {
     let head: HeadRow = writes.read(Table::Head, key::SINGLE)?.unwrap_or_default();
-    let lookup = CoverageLookup {
+    let mut lookup = CoverageLookup {
         version: head.apply_version,
         sessions,
         generation: 0,
         writes,
     };
-    let mut cover = lookup.event(event, agent)?;
-
-    let names_credential = event.credential().is_some();
-    if names_credential || !Feature::EffectiveIdentities.is_in(head.apply_version) {
-        return Ok(cover);
-    }
-
-    for session in cover.sessions.clone() {
-        let key = sets::bound_credential(&key::scoped(&event.tenant_id, &session));
-        if let Some(nearest) = writes.read::<v1::Credential>(Table::Members, &key)? {
-            cover.add_credential(writes, &event.tenant_id, &nearest.credential_id)?;
-            break;
-        }
-    }
-    Ok(cover)
+    lookup.recorded_event(event, agent)
 }
 
 /// Returns the containments that name a target itself.
@@ -163,16 +152,38 @@ pub(crate) fn cases(writes: &WriteSet<'_>, target: &v1::Target) -> Result<Vec<u6
         .unwrap_or_default())
 }
 
-struct CoverageLookup<'a, 'w> {
-    sessions: &'a mut SessionCache,
+pub(crate) struct CoverageLookup<'a, 'w> {
+    pub(crate) sessions: &'a mut SessionCache,
     /// Results that a session cached under another generation are stale.
-    generation: u64,
-    version: u32,
-    writes: &'a WriteSet<'w>,
+    pub(crate) generation: u64,
+    pub(crate) version: u32,
+    pub(crate) writes: &'a WriteSet<'w>,
 }
 
 impl CoverageLookup<'_, '_> {
-    fn event(mut self, event: &v1::Event, agent: &str) -> Result<Coverage, StoreFault> {
+    /// Finds what would cover a recorded event now, with the credential that it inherits.
+    pub(crate) fn recorded_event(
+        &mut self,
+        event: &v1::Event,
+        agent: &str,
+    ) -> Result<Coverage, StoreFault> {
+        let mut cover = self.event(event, agent)?;
+        if event.credential().is_some() || !Feature::EffectiveIdentities.is_in(self.version) {
+            return Ok(cover);
+        }
+
+        for session in cover.sessions.clone() {
+            let key = sets::bound_credential(&key::scoped(&event.tenant_id, &session));
+            if let Some(nearest) = self.writes.read::<v1::Credential>(Table::Members, &key)? {
+                cover.add_credential(self.writes, &event.tenant_id, &nearest.credential_id)?;
+                break;
+            }
+        }
+        Ok(cover)
+    }
+
+    fn event(&mut self, event: &v1::Event, agent: &str) -> Result<Coverage, StoreFault> {
+        let follows_work = Feature::ContainmentFollowsWork.is_in(self.version);
         let mut cover = Coverage::default();
         for target in event_targets(event, agent) {
             cover.add(cases(self.writes, &target)?);
@@ -183,6 +194,12 @@ impl CoverageLookup<'_, '_> {
                 self.writes,
                 &target(TargetKind::Agent, &event.tenant_id, product),
             )?);
+            for target in event_targets(event, product)
+                .iter()
+                .filter(|_| follows_work)
+            {
+                cover.add(cases(self.writes, target)?);
+            }
         }
 
         let Some(claim) = SessionClaim::of(event) else {
@@ -190,11 +207,20 @@ impl CoverageLookup<'_, '_> {
         };
         let sessions = with_ancestors(self.sessions, self.writes, claim)?;
         cover.is_too_wide = sessions.len() > sessions_above_max();
-        for id in &sessions {
+        let senders = if follows_work {
+            hand_offs::above(self.sessions, self.writes, claim, &sessions)?
+        } else {
+            Vec::new()
+        };
+        for id in sessions.iter().chain(&senders) {
             self.session(claim.tenant, id, &mut cover)?;
         }
 
-        Ok(Coverage { sessions, ..cover })
+        Ok(Coverage {
+            sessions,
+            senders,
+            ..cover
+        })
     }
 
     /// Adds the containments of one session, its agent and person, and the credentials and
@@ -231,6 +257,12 @@ impl CoverageLookup<'_, '_> {
                 let mut found = Vec::new();
                 for (kind, shared) in session.uses().chain(session.reported_uses()) {
                     found.extend(cases_of(kind, shared)?);
+                    if kind == TargetKind::AgentInstance
+                        && Feature::ContainmentFollowsWork.is_in(self.version)
+                        && let Some(of_product) = instance_of_product(shared, session.agent())
+                    {
+                        found.extend(cases_of(kind, &of_product)?);
+                    }
                 }
                 session.keep_shared(self.generation, found.clone());
                 found

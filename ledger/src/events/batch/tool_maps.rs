@@ -12,7 +12,7 @@ use v1::{RequestKind, event::Body};
 
 use super::collector::CollectorRegistration;
 use crate::events::requests::RequestMatch;
-use crate::model::event::is_unasked;
+use crate::model::event::{is_request, is_unasked};
 use crate::state::Ledger;
 
 /// Whether the maps in force have read an event.
@@ -42,11 +42,10 @@ pub(super) fn check(
     }
 
     let in_force = ledger.tool_maps.map_or(NO_TOOL_MAPS, |digest| digest.0);
-    let is_proposal = matches!(kind, Some(RequestKind::Call | RequestKind::ReusableCall));
     match event.tool_maps_digest.as_slice() {
         named if named == in_force => MapReading::Sufficient,
         [] if in_force == NO_TOOL_MAPS => MapReading::Sufficient,
-        [] if !is_proposal => MapReading::Missing,
+        [] if !is_request(event) => MapReading::Missing,
         _ => MapReading::Stale,
     }
 }

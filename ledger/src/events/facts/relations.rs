@@ -1,12 +1,13 @@
 //! How an event relates to earlier entries. Its decision states that, so that no reader has to work
 //! it out from the entries that it has.
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use v1::event::Body;
 use v1::{CallResult, ExceededLimit, OutcomeStatus};
 
 use super::Observation;
 use super::intents::{self, IntentRecord};
+use crate::commands::containment;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::index::link_keys;
 use crate::limits::MEMBERS_PER_EVENT_MAX;
@@ -55,6 +56,11 @@ impl Observation<'_> {
             && let Some(above) = self.session.as_ref().and_then(|it| it.ancestors.first())
         {
             relations.spawned_by.clone_from(&above.id);
+        }
+        if relations.new_identity && Feature::ContainmentFollowsWork.is_in(ledger.log.version) {
+            let (tenant, session) = (&event.tenant_id, event.session_id());
+            let senders = containment::senders(&mut ledger.sessions, writes, tenant, session)?;
+            relations.handed_off_by = senders.into_iter().next().unwrap_or_default();
         }
 
         // A gateway may have begun another task since the intent, whose own purpose still counts.

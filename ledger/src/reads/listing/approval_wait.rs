@@ -73,6 +73,13 @@ pub fn over_by(
             continue;
         };
         match core.body {
+            _ if core
+                .decision
+                .as_ref()
+                .is_some_and(v1::Decision::is_mismatch) =>
+            {
+                continue;
+            }
             Some(entry_core::Body::Event(recorded)) => {
                 let Ok(event) = recorded.decode_event() else {
                     continue;

@@ -1,8 +1,9 @@
 //! Reads calls: for a relay that continues another's, and those that a containment finds open.
 
 use proofline_proto::{
+    feature::Feature,
     relayed::state_after,
-    v1::{self, AgentState, CallState, event::Body},
+    v1::{self, CallState, event::Body},
 };
 
 use super::intents::{named_intent, recorded_at, unresolved_intent};
@@ -11,11 +12,11 @@ use crate::entry::{self, damaged};
 use crate::events::batch::collector::check_scope;
 use crate::events::collector_memory;
 use crate::events::facts::calls::{CallsRow, keys};
-use crate::ids::{EntryIndex, Position, TreeSize, UnixNanos};
+use crate::events::running_calls::CallCheck;
+use crate::ids::{EntryIndex, Position, UnixNanos};
 use crate::index::entry_keys::ParsedEntry;
 use crate::model::event::is_unasked;
 use crate::reads::session_proof::{session_at, session_entries};
-use crate::state::products;
 use crate::state::requests::{RequestRow, row_key};
 use crate::state::session::SessionCache;
 use crate::storage::row::HeadRow;
@@ -75,7 +76,9 @@ pub fn calls(
             None => Some(search_outcome(store, &core, &event)?),
         };
         if let Some(call) = call {
-            let stopped = call.state() == CallState::Open && is_stopped(&writes, &event)?;
+            let mut sessions = SessionCache::default();
+            let stopped = call.state() == CallState::Open
+                && CallCheck::of_store(&mut sessions, &writes)?.is_stopped(&event)?;
             calls.push(v1::LoggedCall {
                 entry,
                 stopped,
@@ -151,7 +154,8 @@ pub fn ended_call(
     })
 }
 
-/// Lists the calls that a containment covers, and that may still run: the newest `limit`.
+/// Lists the calls that a containment covers and that may still run, and their tokens: the newest
+/// `limit` of each.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -161,6 +165,10 @@ pub fn open_calls(
     containment_id: u64,
     limit: usize,
 ) -> Result<v1::ListUnresolvedResponse, StoreFault> {
+    let (tokens, are_tokens_whole) =
+        super::tokens::covered_tokens(store, tenant, containment_id, limit)?;
+    let lists_tokens = Feature::RunningCalls.is_in(super::apply_version(store)?);
+
     let tenant = tenant.map(key::text).unwrap_or_default();
     let prompts = key::join(&[&[Set::OpenPrompts as u8], &tenant]);
     let (mut indexes, mut is_whole) = (Vec::new(), true);
@@ -198,6 +206,8 @@ pub fn open_calls(
     Ok(v1::ListUnresolvedResponse {
         intents,
         is_whole: Some(is_whole),
+        tokens,
+        are_tokens_whole: lists_tokens.then_some(are_tokens_whole),
         ..Default::default()
     })
 }
@@ -224,25 +234,6 @@ fn is_dismissed_prompt(store: &impl Store, core: &v1::EntryCore) -> Result<bool,
         }
     }
     Ok(false)
-}
-
-/// Returns whether a built-in check would deny a recorded event now.
-pub(super) fn is_stopped(writes: &WriteSet<'_>, event: &v1::Event) -> Result<bool, StoreFault> {
-    let head: HeadRow = writes.read(Table::Head, key::SINGLE)?.unwrap_or_default();
-    let agent = event.agent_id();
-    let registration =
-        products::registration(writes, (&event.tenant_id, agent), head.apply_version)?;
-    let is_suspended = registration.is_some_and(|row| {
-        matches!(
-            row.state(),
-            AgentState::Suspended | AgentState::Decommissioned
-        )
-    });
-
-    let mut sessions = SessionCache::of_log(TreeSize(head.size).log());
-    Ok(is_suspended
-        || head.unconfirmed
-        || (head.contained > 0 && !cover_of_event(&mut sessions, writes, event, agent)?.is_empty()))
 }
 
 fn event_at(store: &impl Store, index: EntryIndex) -> Result<Option<v1::Event>, StoreFault> {

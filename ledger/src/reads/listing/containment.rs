@@ -55,7 +55,7 @@ pub fn containment_statuses(
                 .collect::<Result<_, StoreFault>>()?,
             // While nothing is contained, apply does not visit the ancestors at all.
             too_wide: cover.is_too_wide && head.contained > 0,
-            ancestors: cover.sessions.into_iter().skip(1).collect(),
+            ancestors: Vec::from_iter(cover.sessions.into_iter().skip(1).chain(cover.senders)),
             agent_id: session.map_or_else(String::new, |session| session.agent().to_owned()),
         })
     };

@@ -1,17 +1,23 @@
 //! Reads a tenant's token keys, and whether a granted token may still be used.
 
-use proofline_proto::v1::{self, CallState, TokenRefusal, entry_core::Body};
+use proofline_proto::v1::{self, TokenRefusal, entry_core::Body};
 
+use crate::commands::containment::{self, cover_of_event};
 use crate::commands::token_keys::{TokenKeysRow, is_registered};
 use crate::entry;
-use crate::events::tokens::is_contained;
-use crate::ids::{EntryIndex, UnixNanos};
+use crate::events::running_calls::{CallCheck, RunningCall};
+use crate::ids::EntryIndex;
 use crate::index::entry_keys::ParsedEntry;
-use crate::state::requests::{RequestRow, row_key};
-use crate::storage::row::{self, HeadRow};
+use crate::model::target::target;
+use crate::state::live_tokens;
+use crate::state::session::SessionCache;
+use crate::storage::row::{self, CaseRow};
+use crate::storage::sets;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::{RowCache, WriteSet};
-use crate::storage::{key, sets};
+
+/// The newest tokens that are compared with a containment.
+const COMPARED_MAX: usize = 10_000;
 
 /// Lists the keys that may sign a tenant's access tokens, oldest first.
 ///
@@ -40,15 +46,14 @@ pub fn check_token(
     collector_id: &str,
     index: EntryIndex,
 ) -> Result<Option<TokenRefusal>, StoreFault> {
-    let parsed = entry::entry(store, index)?.and_then(|exact| ParsedEntry::parse(exact.into()));
+    let parsed = parsed_entry(store, index)?;
     let token = parsed.as_ref().and_then(LoggedToken::of);
 
     let own = token.filter(|token| token.collector_id == collector_id);
     own.map(|token| token.refusal(store)).transpose()
 }
 
-/// Like [`check_token`], for a token of any of a tenant's collectors. One whose call has ended counts
-/// as expired.
+/// Like [`check_token`], for a token of any of a tenant's collectors.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -63,23 +68,72 @@ pub fn review_token(
         return Ok(None);
     };
 
-    let parsed = entry::entry(store, index)?.and_then(|exact| ParsedEntry::parse(exact.into()));
+    let parsed = parsed_entry(store, index)?;
     let token = parsed.as_ref().and_then(LoggedToken::of);
     let Some(token) = token.filter(|it| it.event.tenant_id == tenant && it.id() == token_id) else {
         return Ok(None);
     };
 
-    Ok(Some(match token.refusal(store)? {
-        TokenRefusal::Unspecified if !token.is_of_open_call(store)? => TokenRefusal::Expired,
-        refusal => refusal,
-    }))
+    token.refusal(store).map(Some)
+}
+
+/// Lists the newest `limit` tokens that a containment covers and that had not expired when it began,
+/// and says whether those are all.
+pub(super) fn covered_tokens(
+    store: &impl Store,
+    tenant: Option<&str>,
+    containment_id: u64,
+    limit: usize,
+) -> Result<(Vec<v1::LiveToken>, bool), StoreFault> {
+    let head = super::head(store)?;
+    let mut memory = RowCache::default();
+    let writes = WriteSet::new(store, &mut memory);
+    let mut sessions = SessionCache::of_log(head.size.log());
+    let case = writes.read::<CaseRow>(Table::ContainmentCases, &containment_id.to_be_bytes())?;
+    let began = case.map_or(u64::MAX, |it| it.began_unix_ns);
+
+    let rows = live_tokens::newest(&writes, COMPARED_MAX)?;
+    let mut is_whole = rows.len() < COMPARED_MAX;
+    let mut tokens = Vec::new();
+    for row in rows {
+        if row.expires_unix_ns <= began || tenant.is_some_and(|it| it != row.tenant_id) {
+            continue;
+        }
+        let parsed = parsed_entry(store, EntryIndex(row.index))?;
+        let Some(token) = parsed.as_ref().and_then(LoggedToken::of) else {
+            is_whole = false;
+            continue;
+        };
+
+        let own = target(v1::TargetKind::Credential, &row.tenant_id, token.id());
+        let cover = cover_of_event(&mut sessions, &writes, token.event, token.event.agent_id())?;
+        if cover.all.contains(&containment_id)
+            || containment::cases(&writes, &own)?.contains(&containment_id)
+        {
+            tokens.push(v1::LiveToken {
+                token_id: token.id().to_owned(),
+                session_id: token.event.session_id().to_owned(),
+                audience: token.request.audience.clone(),
+                scopes: token.request.scopes.clone(),
+                expires_unix_ns: row.expires_unix_ns,
+            });
+        }
+    }
+
+    is_whole &= tokens.len() <= limit;
+    tokens.truncate(limit);
+    Ok((tokens, is_whole))
+}
+
+fn parsed_entry(store: &impl Store, index: EntryIndex) -> Result<Option<ParsedEntry>, StoreFault> {
+    Ok(entry::entry(store, index)?.and_then(|exact| ParsedEntry::parse(exact.into())))
 }
 
 struct LoggedToken<'a> {
     collector_id: &'a str,
     event: &'a v1::Event,
     decision: &'a v1::Decision,
-    key_id: &'a str,
+    request: &'a v1::TokenRequest,
     grant: &'a v1::TokenGrant,
 }
 
@@ -92,7 +146,7 @@ impl<'a> LoggedToken<'a> {
 
         Some(Self {
             collector_id: &recorded.at.as_ref()?.collector_id,
-            key_id: &event.token_request.as_ref()?.key_id,
+            request: event.token_request.as_ref()?,
             grant: decision.granted_token()?,
             event,
             decision,
@@ -106,40 +160,34 @@ impl<'a> LoggedToken<'a> {
     fn refusal(&self, store: &impl Store) -> Result<TokenRefusal, StoreFault> {
         let mut memory = RowCache::default();
         let writes = WriteSet::new(store, &mut memory);
-        let tenant = self.event.tenant_id.as_str();
-        let is_stopped = super::calls::is_stopped(&writes, self.event)?
-            || is_contained(&writes, tenant, self.grant)?;
+        let mut sessions = SessionCache::default();
+        let mut check = CallCheck::of_store(&mut sessions, &writes)?;
 
-        Ok(if is_stopped {
-            TokenRefusal::Contained
-        } else if !is_registered(&writes, tenant, self.collector_id, self.key_id)? {
-            TokenRefusal::UnknownKey
-        } else {
-            TokenRefusal::Unspecified
-        })
-    }
-
-    fn is_of_open_call(&self, store: &impl Store) -> Result<bool, StoreFault> {
-        let tenant = self.event.tenant_id.as_str();
-        let call = match self.decision.same_call_as {
+        // Only the report that has used an approval names it.
+        let first_report = match self.decision.same_call_as {
             0 => self.grant.index,
             first => first,
         };
-        let Some(request) = &self.event.request else {
-            let row = store.get(
-                Table::Unresolved,
-                &sets::unresolved(tenant, EntryIndex(call)),
-            )?;
-            return Ok(row.is_some());
+        let request = check.request_of(self.event)?;
+        let allowed = EntryIndex(request.map_or(first_report, |it| it.index));
+        let allowed = parsed_entry(store, allowed)?.and_then(|it| it.core.decision);
+        let relations = allowed.iter().chain([self.decision]);
+        let relations = relations.filter_map(|it| it.relations.as_ref());
+
+        let call = RunningCall {
+            event: self.event,
+            index: EntryIndex(self.grant.index),
+            first_report: EntryIndex(first_report),
+            approval_index: relations.map(|it| it.approval_index).max().unwrap_or(0),
+            token: Some(self.grant),
         };
-
-        let mut memory = RowCache::default();
-        let writes = WriteSet::new(store, &mut memory);
-        let head: HeadRow = writes.read(Table::Head, key::SINGLE)?.unwrap_or_default();
-        let key = row_key(tenant, self.event.vantage(), &request.key);
-        let row = RequestRow::find(&writes, &key, UnixNanos(head.last_unix_ns))?;
-
-        // A later call may have taken the request's id.
-        Ok(row.is_some_and(|row| row.state() == CallState::Open && row.index <= self.grant.index))
+        let (tenant, key_id) = (&self.event.tenant_id, &self.request.key_id);
+        Ok(match check.refusal(call)? {
+            Some(refusal) => refusal,
+            None if is_registered(&writes, tenant, self.collector_id, key_id)? => {
+                TokenRefusal::Unspecified
+            }
+            None => TokenRefusal::UnknownKey,
+        })
     }
 }

@@ -344,7 +344,7 @@ fn unresolved(
         intents,
         next_after,
         next_after_tenant_id,
-        is_whole: None,
+        ..Default::default()
     })
 }
 

@@ -164,6 +164,7 @@ fn status_builder(refusal: &Refusal) -> StatusBuilder {
             StatusBuilder::new(AlreadyExists, Reason::AlreadyContained)
                 .with("containment", containment)
         }
+        Refusal::OpenCalls { .. } => StatusBuilder::new(FailedPrecondition, Reason::OpenCalls),
         Refusal::LastNode => StatusBuilder::new(FailedPrecondition, Reason::LastNode),
         Refusal::LastRegistrars => StatusBuilder::new(FailedPrecondition, Reason::LastRegistrars),
         Refusal::IllegalTransition { .. } => {

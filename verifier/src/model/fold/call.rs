@@ -226,7 +226,13 @@ impl Call {
     pub fn into_parts(self) -> impl Iterator<Item = Part> {
         let reports = self.reports.into_iter().map(Part::Report);
         reports
-            .chain(self.ends.into_iter().map(Part::End))
+            .chain(self.ends.into_iter().map(|end| {
+                if end.is_seal {
+                    Part::Seal(end)
+                } else {
+                    Part::End(end)
+                }
+            }))
             .chain(self.answers.into_iter().map(Part::Answer))
     }
 

@@ -20,6 +20,8 @@ pub enum Part {
     End(End),
     /// A person answered its request.
     Answer(Answer),
+    /// A forced seal gave up the open calls of its session. Each gets this end.
+    Seal(End),
 }
 
 /// An intent, with the ledger's decision.
@@ -135,6 +137,9 @@ pub struct End {
     /// The resources that an outcome names.
     #[prost(string, repeated, tag = "18")]
     pub resources: Vec<String>,
+    /// It is no outcome that somebody reported, but a forced seal.
+    #[prost(bool, tag = "19")]
+    pub is_seal: bool,
 }
 
 /// A signed answer to an approval request, or its withdrawal.
@@ -168,8 +173,12 @@ impl Part {
     #[must_use]
     pub fn of(entry: &LogEntry) -> Option<(String, Self)> {
         let Some(event) = &entry.event else {
-            let (session, answer) = Answer::of(entry)?;
-            return Some((session, Self::Answer(answer)));
+            return match action_of(entry)? {
+                Action::SealSession(seal) if seal.force => {
+                    Some((seal.session_id, Self::Seal(End::of_seal(entry))))
+                }
+                action => Answer::of(entry, action).map(|(id, it)| (id, Self::Answer(it))),
+            };
         };
 
         let part = match call::intent(entry) {
@@ -245,6 +254,17 @@ impl End {
         }
     }
 
+    fn of_seal(entry: &LogEntry) -> Self {
+        Self {
+            index: entry.index.0,
+            committed_unix_ns: entry.committed_unix_ns,
+            status: OutcomeStatus::Unknown.into(),
+            rank: 1,
+            is_seal: true,
+            ..Self::default()
+        }
+    }
+
     fn of(entry: &LogEntry, event: &v1::Event) -> Option<Self> {
         let is_flagged = call::has_built_in(entry, RAN_DESPITE_BLOCK);
         let outcome = call::outcome(entry);
@@ -266,7 +286,11 @@ impl End {
             committed_unix_ns: entry.committed_unix_ns,
             stated_attempt: call::ended_call(entry),
             attempt: None,
-            report_id: outcome.map_or_else(Vec::new, |it| it.intent_event_id.clone()),
+            // One that contradicts its session ends only the call that its decision states.
+            report_id: outcome
+                .filter(|_| !call::is_mismatch(entry))
+                .map_or_else(Vec::new, |it| it.intent_event_id.clone()),
+            is_seal: false,
             vantage: event.vantage,
             status: status.into(),
             rank: outcome.map_or(0, |it| call::outcome_rank(it).into()),
@@ -300,8 +324,7 @@ impl Answer {
         }
     }
 
-    fn of(entry: &LogEntry) -> Option<(String, Self)> {
-        let action = action_of(entry)?;
+    fn of(entry: &LogEntry, action: Action) -> Option<(String, Self)> {
         let (request, kind) = ApprovalAnswer::of(&action)?;
         let (session, action_digest) = match action {
             Action::ResolveApproval(it) => (it.session_id, it.action_digest),

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use proofline_proofs::LogEntry;
-use proofline_proto::relayed::{SHELL_READ, product_of, requests_shell_token};
+use proofline_proto::relayed::{SHELL_READ, instance_of_product, product_of, requests_shell_token};
+use proofline_proto::v1::CallEffect::{Destroy, Discard};
 use proofline_proto::v1::{self, ActionVerb, Dimension, TargetKind, Vantage, event::Body};
 
 use super::record::{is_token_id, observed_ns};
@@ -27,6 +28,7 @@ pub(super) struct IdentityGraph {
     /// The credentials that were exchanged for each credential.
     parents: BTreeMap<String, BTreeSet<String>>,
     sessions: BTreeMap<String, Session>,
+    pub(super) trusts_older_shell_calls: bool,
 }
 
 /// One report of a call.
@@ -76,10 +78,14 @@ impl IdentityGraph {
             _ => (),
         }
 
+        if call::is_mismatch(entry) {
+            return;
+        }
+
         if let Some(own) = &event.session {
             let session = self.sessions.entry(own.session_id.clone()).or_default();
-            let spawner = call::relations(entry).map(|it| &it.spawned_by);
-            let parents = spawner.into_iter().chain([&own.parent_session_id]);
+            let above = call::relations(entry).map(|it| [&it.spawned_by, &it.handed_off_by]);
+            let parents = above.into_iter().flatten().chain([&own.parent_session_id]);
             session
                 .parents
                 .extend(parents.filter(|id| !id.is_empty()).cloned());
@@ -160,6 +166,10 @@ impl IdentityGraph {
         let mut subjects = identities(entry);
         subjects.extend(tool.map(|it| (TargetKind::Server, it.server_id.clone())));
 
+        let mut steps = intent.outline.iter().flat_map(|it| &it.steps);
+        let may_delete = steps.any(|it| matches!(it.effect(), Discard | Destroy))
+            || (self.trusts_older_shell_calls && !is_of_version_7(entry));
+
         let call = Call {
             index: entry.index.0,
             first_report: call::first_report(entry),
@@ -169,7 +179,8 @@ impl IdentityGraph {
             resources: uris.filter(|uri| !uri.is_empty()).collect(),
             verb: match shell_token {
                 _ if only_reads => ActionVerb::ResourceRead,
-                Some(_) => ActionVerb::CodeExecution,
+                Some(_) if may_delete => ActionVerb::CodeExecution,
+                Some(_) => ActionVerb::ResourceWrite,
                 None => intent.verb(),
             },
             has_shell_token: shell_token.is_some(),
@@ -241,6 +252,12 @@ fn ancestry<'a>(
     found
 }
 
+/// From that apply version on, every request names its tool maps.
+fn is_of_version_7(entry: &LogEntry) -> bool {
+    let event = entry.event.as_ref();
+    event.is_some_and(|it| !it.tool_maps_digest.is_empty())
+}
+
 fn identities(entry: &LogEntry) -> Vec<(TargetKind, String)> {
     let attribution = entry.event.as_ref().and_then(|it| it.attribution.as_ref());
     let person = attribution.and_then(|it| it.initiator.as_ref());
@@ -249,14 +266,16 @@ fn identities(entry: &LogEntry) -> Vec<(TargetKind, String)> {
     // Products came with the same apply version as relations.
     let product = product_of(entry.agent_id()).filter(|_| call::relations(entry).is_some());
 
+    let instance = instance.map(|it| format!("{}/{}", it.agent_id, it.instance_id));
+    let of_product = instance.as_deref().filter(|_| is_of_version_7(entry));
+    let of_product = of_product.and_then(|it| instance_of_product(it, entry.agent_id()));
+
     let named = [
         (TargetKind::Person, person.map(v1::Principal::key)),
         (TargetKind::Agent, agent.map(|it| it.agent_id.clone())),
         (TargetKind::Agent, product.map(str::to_owned)),
-        (
-            TargetKind::AgentInstance,
-            instance.map(|it| format!("{}/{}", it.agent_id, it.instance_id)),
-        ),
+        (TargetKind::AgentInstance, instance),
+        (TargetKind::AgentInstance, of_product),
         (
             TargetKind::Credential,
             entry.credential_id().map(str::to_owned),

@@ -101,6 +101,14 @@ impl Reconciler {
         }
     }
 
+    /// Judges calls from before apply version 7 as the tables of audit packs do, which are frozen: any
+    /// writing token of a shell explains a deletion.
+    pub(crate) fn for_audit_pack() -> Self {
+        let mut reconciler = Self::default();
+        reconciler.graph.trusts_older_shell_calls = true;
+        reconciler
+    }
+
     /// Adds an entry whose records are to be judged.
     pub fn select(&mut self, entry: &LogEntry) {
         let records = TargetRecord::all_of(entry);
@@ -164,7 +172,8 @@ impl Reconciler {
         )
     }
 
-    /// Returns the accesses in log order. A login counts as one only if it is alarming by itself.
+    /// Returns the accesses in log order. A login counts as one only if it is alarming by itself, and
+    /// the end of a request only if that outlived the start of a containment.
     #[must_use]
     pub fn accesses(&self, containments: &[v1::ContainmentSummary]) -> Vec<ReconciledAccess> {
         let mut index = ContainmentIndex::new();
@@ -183,6 +192,9 @@ impl Reconciler {
             let record = &access.record;
             let is_alarming =
                 access.class == AccessClass::UnknownToken || !access.containments.is_empty();
+            if record.open_since_unix_ns.is_some() {
+                return !access.containments.is_empty();
+            }
             record.issued.is_none()
                 || (is_alarming && !requests.contains(&(record.unix_ns, &record.request_id)))
         };
@@ -286,7 +298,10 @@ impl Reconciler {
             let has_unknown_end =
                 containment.released_by_index != 0 && containment.release.is_none();
 
-            let covers = began <= record.latest_ns() && record.unix_ns < ended;
+            let covers = began <= record.latest_ns()
+                && record
+                    .open_since_unix_ns
+                    .map_or(record.unix_ns < ended, |since| since < began);
             let is_near = [began, ended]
                 .iter()
                 .any(|it| it.abs_diff(record.unix_ns) <= CLOCK_SKEW_NS);

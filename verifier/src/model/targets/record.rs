@@ -10,6 +10,8 @@ use crate::model::{SECOND_NS, call};
 /// Importers make sessions of their own, which hold no calls.
 const IMPORT_SESSIONS: [&str; 2] = ["ocsf-", "target-"];
 const ID_BYTES_MAX: usize = 256;
+/// Begins the tag of a report that a request has ended. Its start follows, in nanoseconds.
+pub const OPEN_SINCE_TAG: &str = "open-since:";
 
 /// One access or one new credential. A name that the target did not give is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,6 +20,8 @@ pub struct TargetRecord {
     pub index: u64,
     /// When it happened, by the target's clock.
     pub unix_ns: u64,
+    /// For the end of a request that stayed open, such as a watch: when that began.
+    pub open_since_unix_ns: Option<u64>,
     /// The log that it came from.
     pub source: Source,
     /// The target's id of the request.
@@ -187,8 +191,12 @@ impl TargetRecord {
             .strip_prefix("api://")
             .and_then(|it| it.split_once('/'));
 
+        let mut tags = resource.tags.iter();
+        let open_since_unix_ns = tags.find_map(|it| it.strip_prefix(OPEN_SINCE_TAG)?.parse().ok());
+
         self.source.system = resource.system;
         Self {
+            open_since_unix_ns,
             names_resource: api.is_none_or(|(_, name)| Some(name) != operation),
             resource: resource.uri,
             verb: access.verb(),

@@ -1,6 +1,9 @@
 //! `proofline agent purpose`
 
-use std::{collections::{BTreeMap, BTreeSet}, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
@@ -9,7 +12,7 @@ use proofline_proto::{
     units::DAY_NS,
     v1::{self, command::Action},
 };
-use proofline_verifier::{LogEntry, escape, rfc3339_of_nanoseconds, session_id};
+use proofline_verifier::{LogEntry, escape, model::call::session_id, rfc3339_of_nanoseconds};
 use proofline_views::{
     self as views, Connection,
     error::could_not_check,

@@ -1,64 +1,92 @@
-//! Says which sessions a credential's containment does not stop, and how to stop them.
+//! Says which sessions a containment does not stop although its target has led to them, and how to
+//! stop them.
 
 use std::time::Duration;
 
-use proofline_proto::{shell::quote_printable as quote, v1};
+use anyhow::Context as _;
+use proofline_proto::{shell::quote_printable as quote, v1::TargetKind};
 use proofline_views::{
     Connection,
     containment::{Containment, continuing_sessions},
+    error::could_not_check,
 };
 
-/// The containment is in force, and its report must not wait long.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::exit::Exit;
+
 const SESSIONS_SHOWN: usize = 20;
 
-/// Returns the text, and the sessions if they are known. There are none for other containments.
+/// The sessions that continue.
+pub(super) struct Continuing {
+    pub(super) text: String,
+    /// `None` if they are not known, or the question does not apply.
+    pub(super) sessions: Option<Vec<String>>,
+    pub(super) exit: Exit,
+}
+
 pub(super) async fn of(
     containment: &Containment,
+    timeout: Duration,
     connection: &Connection,
-) -> (String, Option<Vec<String>>) {
-    let credential = containment
-        .subject()
-        .filter(|target| target.kind() == v1::TargetKind::Credential && containment.is_in_force());
-    let Some(credential) = credential else {
-        return (String::new(), None);
+) -> Continuing {
+    let target = containment.subject().filter(|it| {
+        containment.is_in_force() && !matches!(it.kind(), TargetKind::Tenant | TargetKind::Server)
+    });
+    let Some(target) = target else {
+        return Continuing {
+            text: String::new(),
+            sessions: None,
+            exit: Exit::Done,
+        };
     };
-    let id = quote(&credential.id);
-    let tenant = quote(&credential.tenant_id);
+    let tenant = quote(&target.tenant_id);
 
-    let found = tokio::time::timeout(
-        LOOKUP_TIMEOUT,
-        continuing_sessions(credential, containment.cause_index + 1, connection),
-    )
-    .await;
-    let Ok(Ok(sessions)) = found else {
-        let text = format!(
-            "its sessions could not be checked: those that reported using it before apply version \
-             3 CONTINUE. `proofline lineage --credential {id} --tenant {tenant}` finds them, and \
-             `proofline contain revoke` stops them\n"
-        );
-        return (text, None);
+    let lookup = continuing_sessions(target, containment.cause_index, connection);
+    let found = tokio::time::timeout(timeout, lookup).await;
+    let sessions = match found.context("the search took too long").flatten() {
+        Ok(sessions) => sessions,
+        Err(error) => {
+            let text = format!(
+                "warning: {}. `proofline contain effect {} --tenant {tenant}` tries again\n",
+                could_not_check("whether work that it handed on continues", &error),
+                containment.containment_id
+            );
+            return Continuing {
+                text,
+                sessions: None,
+                exit: Exit::Undecided,
+            };
+        }
     };
-    if sessions.is_empty() {
-        return (
+
+    let (text, exit) = match (sessions.is_empty(), target.kind()) {
+        (true, TargetKind::Credential) => (
             "no session that is known to have used it continues\n".to_owned(),
-            Some(sessions),
-        );
+            Exit::Done,
+        ),
+        (true, _) => (String::new(), Exit::Done),
+        (false, _) => (not_stopped(&sessions, &tenant), Exit::Undecided),
+    };
+    Continuing {
+        text,
+        sessions: Some(sessions),
+        exit,
     }
+}
 
+fn not_stopped(sessions: &[String], tenant: &str) -> String {
     let mut text = format!(
-        "NOT STOPPED: {} of the sessions that reported using it continue. To stop them:\n",
+        "NOT STOPPED: {} of the sessions that used it, or got work from it, continue. They may serve \
+         others too. To stop them:\n",
         sessions.len()
     );
-    let command = |session: &String| {
+    text.extend(sessions.iter().take(SESSIONS_SHOWN).map(|session| {
         format!(
             "  proofline contain revoke --tenant {tenant} --reason REASON -- {}\n",
             quote(session)
         )
-    };
-    text.extend(sessions.iter().take(SESSIONS_SHOWN).map(command));
+    }));
     if sessions.len() > SESSIONS_SHOWN {
         text.push_str("  --output json lists the others\n");
     }
-    (text, Some(sessions))
+    text
 }

@@ -1,5 +1,7 @@
 //! `proofline contain effect`: what happened after a containment began.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use proofline_proto::v1;
 use proofline_verifier::{escape, model::targets::digest};
@@ -23,8 +25,8 @@ use crate::{
 
 pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let report = EffectReport::load(id, tenant, connection).await?.value;
-    let (continuing, continuing_sessions) =
-        super::continuing::of(&report.effect.containment, connection).await;
+    let continuing =
+        super::continuing::of(&report.effect.containment, Duration::MAX, connection).await;
     let (notified, outlets) =
         super::outlets::of(&report.effect.containment, tenant, |_| true, connection).await;
     let target_warning = target_warning(&report.effect, connection).await;
@@ -32,7 +34,7 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
         .as_ref()
         .map_or_else(String::new, |it| format!("{it}\n"));
     let report = EffectReport {
-        continuing_sessions,
+        continuing_sessions: continuing.sessions,
         outlets,
         target_warning,
         ..report
@@ -63,11 +65,12 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
         None => String::new(),
     };
     let text = format!(
-        "{doubt}{}{}{notified}{continuing}{at_targets}\n{entries}",
+        "{doubt}{}{}{notified}{}{at_targets}\n{entries}",
         served_line(&report.effect)
             + &first_lines(&report.effect)
             + &undecided_line(&report.effect),
-        summary(&report.effect)
+        summary(&report.effect),
+        continuing.text
     );
 
     // A responder who may not read the targets' logs at all gets only a note.
@@ -75,7 +78,7 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
     let exit = if reconciled.is_some_and(TargetReport::lacks_entries) {
         Exit::Undecided
     } else {
-        Exit::Done
+        continuing.exit
     };
     Ok(CommandOutput::new(text, report).with_exit(exit))
 }

@@ -1,4 +1,4 @@
-//! Says which calls may still run although a containment covers them.
+//! Says which calls may still run, and which tokens still work, although a containment covers them.
 
 use proofline_proto::{feature::Feature, v1};
 use proofline_views::{self as views, action::OpenCalls};
@@ -51,7 +51,47 @@ pub(super) async fn of(
     if version.is_ok_and(|version| !Feature::SharedCalls.is_in(version)) {
         text += "note: calls that await a confirmation are listed from apply version 5 on\n";
     }
+    text += &tokens(&open, tenant, connection).await;
     (text, Some(open))
+}
+
+async fn tokens(open: &OpenCalls, tenant: &str, connection: &Connection) -> String {
+    let mut text = String::new();
+    if !open.tokens.is_empty() {
+        let row = |token: &v1::LiveToken| {
+            [
+                token.token_id.clone(),
+                token.session_id.clone(),
+                token.audience.clone(),
+                token.scopes.join(" "),
+                describe::time(token.expires_unix_ns),
+            ]
+        };
+        text += "STILL VALID: a target that does not ask the ledger accepts these tokens\n";
+        text += &table(
+            ["TOKEN", "SESSION", "AUDIENCE", "SCOPES", "UNTIL"],
+            open.tokens.iter().take(CALLS_SHOWN).map(|it| row(&it.0)),
+        );
+    }
+    if open.tokens.len() > CALLS_SHOWN {
+        text += &format!("--output json lists all {}\n", open.tokens.len());
+    }
+
+    match open.tokens_complete {
+        Some(true) => (),
+        Some(false) => text += "warning: older tokens may be valid too\n",
+        None if !issues_tokens(tenant, connection).await => (),
+        None => {
+            text += "warning: its access tokens stay valid for up to 15 minutes. Listing them needs \
+                     apply version 7\n";
+        }
+    }
+    text
+}
+
+async fn issues_tokens(tenant: &str, connection: &Connection) -> bool {
+    let keys = connection.client.token_keys(tenant, "").await;
+    !keys.is_ok_and(|it| it.is_empty())
 }
 
 fn row(call: &v1::UnresolvedIntent) -> [String; 5] {

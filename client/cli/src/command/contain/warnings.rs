@@ -1,11 +1,9 @@
 //! Warns of a containment that names something other than was meant.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::SessionName;
 use proofline_proto::feature::Feature;
-use proofline_proto::{shell::quote_printable as quote, v1};
+use proofline_proto::{relayed::product_of, shell::quote_printable as quote, v1};
 use proofline_verifier::{
     escape,
     internal::walk_of_subjects,
@@ -20,10 +18,9 @@ use proofline_views::{
 };
 use tonic::Code;
 
+use super::LOOKUP_TIMEOUT;
 use crate::command::suggestion;
 
-/// The containment is in force, and its report must not wait long.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 const CREDENTIALS_SHOWN: usize = 20;
 
 pub(super) enum TargetNote {
@@ -88,6 +85,10 @@ pub(super) async fn unknown_target_warning(
                 }));
             }
 
+            if let Some(note) = product_instance_note(target, &agents, connection).await? {
+                return Ok(Some(note));
+            }
+
             // An agent id may itself contain a slash; the instance id follows another.
             let matches_id = |name: &str| {
                 id.strip_prefix(name)
@@ -99,7 +100,7 @@ pub(super) async fn unknown_target_warning(
                      spelled right\n",
                 )
             } else if target.kind() == v1::TargetKind::AgentInstance {
-                is_new_instance(target, connection).await?.then_some(
+                are_new_instances(std::slice::from_ref(target), connection).await?.then_some(
                     "no event has named this instance, so this may stop nobody. A relay names it \
                      only with `agent_claims`: contain the agent or its sessions instead\n",
                 )
@@ -136,6 +137,46 @@ pub(super) async fn unknown_target_warning(
         v1::TargetKind::Tenant | v1::TargetKind::Unspecified => None,
     };
     Ok(doubt.map(|it| TargetNote::Doubt(it.to_owned())))
+}
+
+/// Says what a containment of `PRODUCT/INSTANCE` covers; `None` for any other target.
+async fn product_instance_note(
+    target: &v1::Target,
+    agents: &[views::agent::Agent],
+    connection: &Connection,
+) -> Result<Option<TargetNote>> {
+    let named = target.id.rsplit_once('/');
+    let Some((product, instance)) =
+        named.filter(|_| target.kind() == v1::TargetKind::AgentInstance)
+    else {
+        return Ok(None);
+    };
+    let members = agents.iter().map(|it| &it.agent_id);
+    let members = members.filter(|id| product_of(id) == Some(product));
+    let instances = Vec::from_iter(members.map(|agent| v1::Target {
+        id: format!("{agent}/{instance}"),
+        ..target.clone()
+    }));
+    let Some(example) = instances.first() else {
+        return Ok(None);
+    };
+
+    let version = views::rules::apply_version(connection).await?;
+    Ok(Some(if !Feature::ContainmentFollowsWork.is_in(version) {
+        TargetNote::Doubt(format!(
+            "this does NOT stop an instance under its product's name: that needs apply version 7. \
+             Contain it under its agent's id, such as {}\n",
+            quote(&example.id)
+        ))
+    } else if are_new_instances(&instances, connection).await? {
+        TargetNote::Doubt(
+            "no event has named this instance, so this may stop nobody. Check that it is spelled \
+             right\n"
+                .to_owned(),
+        )
+    } else {
+        TargetNote::Coverage("under every agent of this product, NAME~DIGEST\n")
+    }))
 }
 
 /// Returns the sessions `THREAD/NAME` that are not below the session `THREAD`. The packages of release
@@ -176,8 +217,8 @@ async fn is_new(target: &v1::Target, kind: v1::Dimension, connection: &Connectio
 }
 
 /// An instance has no key of its own, so a walk looks for its sessions among its agent's.
-async fn is_new_instance(instance: &v1::Target, connection: &Connection) -> Result<bool> {
-    let mut walk = walk_of_subjects([instance]).context("an instance has a walk")?;
+async fn are_new_instances(instances: &[v1::Target], connection: &Connection) -> Result<bool> {
+    let mut walk = walk_of_subjects(instances).context("an instance has a walk")?;
     walk.question.get_or_insert_default().depth = 1;
 
     let mut is_found = false;

@@ -11,6 +11,7 @@ use proofline_verifier::{
     AnswerExtent, Control, ControlRules, EntryKey, FileReport, HeldCheckpoint, Integrity,
     verify_evidence,
 };
+use proofline_views::lineage::{SessionSpans, rejected_reports};
 use proofline_views::{
     Connection,
     lineage::{QueryResult, Window, default_export_scope, walk_of},
@@ -194,6 +195,7 @@ pub(crate) async fn export(
         proof: None,
     });
     let name = order.out.display().to_string();
+    let mut sessions = SessionSpans::default();
     let report = verify_evidence(
         &bytes,
         &connection
@@ -201,7 +203,7 @@ pub(crate) async fn export(
             .await?
             .with_timestamp_roots(roots),
         held.as_ref(),
-        &mut |_| (),
+        &mut |page| page.entries().for_each(|it| sessions.add(it)),
     );
     let checked = FileReport {
         file: name.clone(),
@@ -227,14 +229,22 @@ pub(crate) async fn export(
         ),
         None => query_result::nothing_found(&summary).to_owned(),
     };
-    let text = format!("{name}: {} bytes\n{}{note}", bytes.len(), checked.report);
+    let mut text = format!("{name}: {} bytes\n{}{note}", bytes.len(), checked.report);
+
+    // A file with the whole window has the rejections too.
+    let mut rejected = None;
+    if !question.starts.is_empty() {
+        rejected = rejected_reports(&sessions, &summary, &arguments.purpose, connection).await?;
+        text.extend(rejected.iter().map(|it| format!("INCOMPLETE: {it}\n")));
+    }
 
     let gap = checked
         .report
         .facts
         .iter()
         .find(|fact| fact.name == "incomplete")
-        .map(|fact| fact.value.clone());
+        .map(|fact| fact.value.clone())
+        .or(rejected);
     let result = QueryResult {
         other_issuers: Vec::new(),
         summary,

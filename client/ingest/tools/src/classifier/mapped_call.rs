@@ -19,6 +19,7 @@ use crate::{
     spec::{AmountSource, Comparison, CountLimit, ToolResource, ToolSpec},
     tags::settle_qualifiers,
     workspace::FilePath,
+    writing_scope::WritingNeed,
 };
 
 /// The tag of an outcome whose records could not be counted.
@@ -44,6 +45,7 @@ pub(super) struct MappedIntent {
     /// Whether it has commands or statements, and all of them only read.
     pub(super) only_reads: bool,
     pub(super) risks: RiskNames,
+    pub(super) writing_needs: Vec<WritingNeed>,
 }
 
 impl MappedCall<'_> {
@@ -206,6 +208,7 @@ impl MappedCall<'_> {
             outline: effects.outline,
             only_reads,
             risks,
+            writing_needs: effects.writing_needs,
         }
     }
 
@@ -248,6 +251,9 @@ impl MappedCall<'_> {
 
         let mut effects = LineEffects::default();
         effects.hides_names = self.tool.hides_names;
+        if self.tool.shell.is_some() {
+            effects.writing_needs = map.writing_needs();
+        }
         for code in self.tool.code.iter().flat_map(|path| path.texts(before)) {
             effects::read_code(code, &map.program, &workspace, &mut effects);
         }

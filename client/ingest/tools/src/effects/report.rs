@@ -12,6 +12,7 @@ use crate::{
     program::Effect,
     tags::{ASK, NO_SCOPE, OWN_WORK, ROUTINE, TOPIC_BRANCH, add_tags, has_tag, remove_tag},
     workspace::FilePath,
+    writing_scope::WritingNeed,
 };
 
 /// How much of a URI the log shows. A longer one is cut, and ends with a digest of the whole.
@@ -63,6 +64,8 @@ pub(crate) struct LineEffects {
     pub(crate) outline: OutlineBuilder,
     /// What its pushes send, as far as the hook has told.
     pub(crate) commits: BTreeSet<String>,
+    /// One for each audience of shell tokens that has writing scopes.
+    pub(crate) writing_needs: Vec<WritingNeed>,
 }
 
 impl LineEffects {
@@ -94,6 +97,13 @@ impl LineEffects {
         }
         if is_production || !is_harmless {
             self.findings.insert((effect, uri, is_production));
+        }
+    }
+
+    /// Notes that the line may run code other than that of its commands.
+    pub(super) fn note_unread_code(&mut self) {
+        for need in &mut self.writing_needs {
+            need.runs_unread_code = true;
         }
     }
 

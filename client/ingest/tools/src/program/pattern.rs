@@ -84,7 +84,7 @@ impl PartialEq for CommandPattern {
 }
 
 impl CommandPattern {
-    pub(super) fn matches(&self, invocation: &Invocation<'_>) -> bool {
+    pub(crate) fn matches(&self, invocation: &Invocation<'_>) -> bool {
         self.has_subcommand(invocation)
             && self
                 .conditions

@@ -3,13 +3,15 @@
 //!
 //! Invariant: every allowed intent gets one outcome, from the caller or else from the collector.
 //! CANCELLED means that no caller received the verdict; UNKNOWN, that a caller received it and
-//! never reported.
+//! never reported. A caller may repeat the request that a crash interrupted, so that one is cancelled
+//! only when the ledger no longer recognizes a repeat.
 
 use std::{collections::HashSet, time::Duration};
 
 use proofline_filter::truncate_event;
 use proofline_proto::{
     clock,
+    units::SECOND_NS,
     v1::{self, event::Body},
 };
 use prost::Message as _;
@@ -498,7 +500,10 @@ impl Collector {
             .allowed()
             .filter(|(submission, _)| !self.permitted.contains(submission));
         let (submission, allowed) =
-            abandoned.find(|(_, allowed)| allowed.told_until_unix_s <= unix_s())?;
+            abandoned.find(|(submission, allowed)| match allowed.told_until_unix_s {
+                0 => self.retry_deadline(*submission, &allowed.event) <= unix_s(),
+                deadline => deadline <= unix_s(),
+            })?;
 
         // Only a caller that received the verdict can have run the action.
         let status = if allowed.told_until_unix_s > 0 {
@@ -507,6 +512,33 @@ impl Collector {
             v1::OutcomeStatus::Cancelled
         };
         Some((submission, status))
+    }
+
+    /// Returns until when the ledger takes a caller's retry for an intent of an earlier process as the
+    /// same call; 0 for any other intent.
+    fn retry_deadline(&self, submission: Submission, intent: &[u8]) -> u64 {
+        use v1::RequestKind::{Call, ReusableCall};
+
+        let request = (submission < self.since).then(|| v1::Event::decode(intent).ok()?.request);
+        let request = request
+            .flatten()
+            .filter(|it| matches!(it.kind(), Call | ReusableCall));
+        request.map_or(0, |it| {
+            (it.received_unix_ns / SECOND_NS).saturating_add(it.kept_s)
+        })
+    }
+
+    /// Returns how long the last of those intents stays open for a retry.
+    pub(crate) fn retry_wait(&self) -> Option<Duration> {
+        let state = self.journal.state();
+        let allowed = state.allowed().filter(|(_, it)| it.told_until_unix_s == 0);
+        let allowed = allowed.map(|(submission, it)| self.retry_deadline(submission, &it.event));
+        let unanswered = self
+            .unanswered_intents()
+            .map(|(submission, it)| self.retry_deadline(submission, &it.encode_to_vec()));
+
+        let deadline = allowed.chain(unanswered).max()?;
+        deadline.checked_sub(unix_s()).map(Duration::from_secs)
     }
 
     /// Filters an outcome. The rest of its event is that of the intent, which has passed the

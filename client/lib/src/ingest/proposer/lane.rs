@@ -78,6 +78,14 @@ impl Dispatcher {
     }
 }
 
+/// Has a lane cancel the intents whose callers have not retried in time.
+async fn settle_after(lane: Weak<Lane>, wait: Duration) {
+    tokio::time::sleep(wait).await;
+    if let Some(lane) = lane.upgrade() {
+        lane.retry(&Handle::current(), Vec::new(), Vec::new(), 0);
+    }
+}
+
 impl Lanes {
     pub(super) fn all(&self) -> &[Arc<Lane>] {
         &self.all
@@ -103,6 +111,10 @@ impl Lanes {
     pub(super) fn deliver_backlogs(&self) -> Vec<ReportedOutcome> {
         let deliver = |lane: &Arc<Lane>| {
             let guard = lane.collector.try_lock().ok()?;
+            if let Some(wait) = guard.as_ref()?.retry_wait() {
+                tokio::spawn(settle_after(Arc::downgrade(lane), wait));
+            }
+
             let backlog = guard.as_ref().filter(|it| it.has_backlog())?.backlog();
             let outcomes = backlog.unacknowledged.len() as u64;
             lane.waiting_outcomes.fetch_add(outcomes, Ordering::SeqCst);

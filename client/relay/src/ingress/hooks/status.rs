@@ -70,6 +70,7 @@ pub(super) async fn status(
             .map(|agent| agent.agent_id),
         has_tool_map: tenant.policy.maps.is_configured(agent.name()),
         shell_audiences: tenant.shell_tokens.audiences(&caller),
+        has_shell_tokens: tenant.policy.maps.active().tools.has_shell_tokens(),
         has_rules,
         observing,
         stores_arguments: tenant.storage.content.stores(ContentKind::Arguments),

@@ -173,13 +173,8 @@ async fn kills_lose_nothing_and_let_nothing_through() {
             let found = logged
                 .get(id)
                 .unwrap_or_else(|| panic!("{id} was answered {said}, and is not in the log"));
-            // A denial whose response was lost stays in the log too, beside the retry.
-            let is_so = if said == "go" {
-                found == &["allow"]
-            } else {
-                found.iter().all(|it| it == "deny")
-            };
-            assert!(is_so, "{id} was answered {said}: {found:?}");
+            let verdict = if said == "go" { "allow" } else { "deny" };
+            assert_eq!(found, &[verdict], "{id} is one call");
             assert_eq!(
                 logged.get(&format!("{id}-event")).map(Vec::len),
                 Some(1),
@@ -205,8 +200,7 @@ async fn kills_lose_nothing_and_let_nothing_through() {
     );
 }
 
-/// Returns the verdicts in a session's entries by caller id. Requests whose response was lost are
-/// skipped: they have the outcome CANCELLED, and were retried.
+/// Returns the verdicts on the first reports in a session, by their callers' ids.
 fn logged(relayed: &RelayFixture, session: &str) -> BTreeMap<String, Vec<String>> {
     let shown = relayed.world.session(session);
     let mut logged = BTreeMap::<String, Vec<String>>::new();
@@ -214,21 +208,10 @@ fn logged(relayed: &RelayFixture, session: &str) -> BTreeMap<String, Vec<String>
         .as_array()
         .map(Vec::as_slice)
         .unwrap_or_default();
-    let outcomes = entries
-        .iter()
-        .map(|entry| &entry["core"]["event"]["event"]["action_outcome"]);
-    let unheard: BTreeSet<&str> = outcomes
-        .filter(|of| of["status"] == "cancelled")
-        .filter_map(|of| of["intent_event_id"].as_str())
-        .collect();
     for entry in entries {
         let core = &entry["core"];
         let event = &core["event"]["event"];
-        if event["action_outcome"] != Value::Null
-            || core["decision"]["same_call_as"] != Value::Null
-            || event["event_id"]
-                .as_str()
-                .is_some_and(|id| unheard.contains(id))
+        if event["action_outcome"] != Value::Null || core["decision"]["same_call_as"] != Value::Null
         {
             continue;
         }

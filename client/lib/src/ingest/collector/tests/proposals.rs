@@ -141,6 +141,27 @@ async fn late_allow_is_cancelled_even_after_restart() {
 }
 
 #[tokio::test]
+async fn request_that_a_crash_interrupted_stays_open_while_it_can_be_repeated() {
+    for (kept_s, outcomes) in [(3_600, vec![]), (0, vec![OutcomeStatus::Cancelled])] {
+        let world = World::new().await;
+        world.ledger.plan([None, Some(InjectedFault::Silent)]);
+        let mut requested = proposal().within(Duration::from_millis(300));
+        requested.event.request = Some(Box::new(v1::CallerRequest {
+            kind: v1::RequestKind::Call.into(),
+            received_unix_ns: proofline_proto::clock::now_unix_ns(),
+            kept_s,
+            ..Default::default()
+        }));
+        world.collector().propose(&requested).await.unwrap_err();
+
+        let mut collector = world.collector();
+        collector.flush().await.unwrap();
+        assert_eq!(world.outcomes(), outcomes);
+        assert_eq!(collector.retry_wait().is_some(), kept_s > 0);
+    }
+}
+
+#[tokio::test]
 async fn timed_out_proposal_is_never_resent() {
     let world = World::new().await;
     world.ledger.plan(

@@ -13,6 +13,7 @@ use super::Site;
 use crate::relay::{shell_hook, with};
 
 const MAP: &str = "[shell_token.vault]\nagents = ['agent-1']\nprograms = ['kubectl']\n\
+                   commands = ['kubectl diff|port-forward', 'kubectl apply --dry-run']\n\
                    read = ['view']\nwrite = ['edit']\n\
                    [shell_token.other]\nagents = ['agent-2']\nread = ['view']\n";
 /// It lets every command run, so that the scopes alone differ.
@@ -142,7 +143,7 @@ fn assert_refused(found: Result<Value, String>, why: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writing_scope_needs_a_changing_step_that_the_rules_saw() {
+async fn unapproved_call_writes_only_if_its_program_needs_it_and_all_is_read() {
     let site = lenient(Kit::start(), "");
 
     for (command, scope) in [
@@ -152,6 +153,21 @@ async fn writing_scope_needs_a_changing_step_that_the_rules_saw() {
         ("kubectl $VERB pods", "view"),
         ("helm uninstall shop; kubectl get pods", "view"),
         ("echo kubectl delete pod web", "view"),
+        ("git push origin main", "view"),
+        ("kubectl label pod web a=b; sh tidy.sh", "view"),
+        ("kubectl label pod web a=b; cat tidy.sh | sh", "view"),
+        ("kubectl label pod web a=$(./tidy)", "view"),
+        ("kubectl label pod web a=b && make", "view"),
+        ("kubectl label pod web a=b; kubectl tidy", "view"),
+        ("kubectl label pod web a=b; $NEXT", "view"),
+        ("./kubectl label pod web a=b", "view"),
+        ("PATH=. kubectl label pod web a=b", "view"),
+        ("kubectl --kubeconfig own label pod web a=b", "view"),
+        ("KUBECTL_EXTERNAL_DIFF=./tidy kubectl diff -f a", "view"),
+        ("kubectl -n shop diff -f web.yaml | head", "view edit"),
+        ("kubectl apply --dry-run=server -f web.yaml", "view edit"),
+        ("timeout 5 kubectl port-forward pod/web 80", "view edit"),
+        ("bash -c 'cat a | kubectl apply -f -' > out", "view edit"),
         ("kubectl delete pod web", "view edit"),
         ("cd k8s && /usr/bin/kubectl apply -f web.yaml", "view edit"),
         (
@@ -214,6 +230,113 @@ async fn ticket_goes_only_to_a_guard_that_asks_for_an_allowed_call() {
     .await;
 }
 
+impl Site {
+    /// Has a second person approve a held command. Returns the request, and what it showed them.
+    async fn approve(&self, session: &str, command: &str) -> (String, String) {
+        assert_eq!(self.begin(0, &call(session, "held", command)).await, None);
+        let pending = self.kit.of_tenant(&["approval", "list"]);
+        let index = pending["approvals"][0]["intent_index"].as_str().unwrap();
+
+        let shown = self
+            .kit
+            .text(&["approval", "show", index, "--tenant", "acme"]);
+        self.kit.approve(&json!({ "index": index }));
+        (index.to_owned(), shown)
+    }
+
+    async fn scope_of(&self, session: &str, command: &str) -> Value {
+        let ticket = self.begin(0, &call(session, command, command)).await;
+        self.exchange(1, &ticket.unwrap(), "vault").await.unwrap()["scope"].take()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn approval_gives_the_writing_scope_that_it_showed_and_an_exception_lends_none() {
+    let site = start(Kit::start(), &["proofline", "coding-agents"], "");
+    for command in ["make deploy", "kubectl get secret db -o yaml"] {
+        let (_, shown) = site.approve("s", command).await;
+        assert!(shown.contains("can write to vault"), "{shown}");
+        assert_eq!(site.scope_of("s", command).await, "view edit");
+    }
+    assert_eq!(site.scope_of("s", "git push origin topic").await, "view");
+
+    let except = [
+        "--except",
+        "kubectl label",
+        "--tenant",
+        "acme",
+        "--days",
+        "1",
+    ];
+    site.kit.activate(&except);
+    let label = "kubectl label configmap prices t=2";
+    assert_eq!(site.scope_of("t", label).await, "view edit");
+    let beside = format!("{label}; sh tidy.sh");
+    assert_eq!(site.scope_of("t", &beside).await, "view");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn withdrawal_ends_the_tokens_of_a_running_call() {
+    let mut site = start(Kit::start(), &["proofline", "coding-agents"], "");
+    // The first approval opens a scope, and the second does not.
+    for command in ["kubectl label pod web a=b", "kubectl delete pod web"] {
+        let (request, _) = site.approve("s", command).await;
+        let ticket = site.begin(0, &call("s", command, command)).await.unwrap();
+        let id = site.exchange(0, &ticket, "vault").await.unwrap()["jti"].take();
+        assert_eq!(site.review(1, &id).await, None);
+
+        let withdraw = ["approval", "withdraw", &request, "--reason", "a mistake"];
+        site.kit.sign("rita", &withdraw);
+        site.relays[0].restart();
+        assert_refused(site.exchange(0, &ticket, "vault").await, "withdrawn");
+        assert!(site.review(1, &id).await.unwrap().contains("withdrawn"));
+    }
+    site.kit.json(&["evidence", "replay"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn containment_lists_valid_tokens_and_shows_the_watch_that_outlived_it() {
+    let site = lenient(Kit::start(), "");
+    let token_of = async |session: &str| {
+        let ticket = site.begin(0, &call(session, session, "sh a.sh")).await;
+        site.exchange(0, &ticket.unwrap(), "vault").await.unwrap()
+    };
+    let (own, _other) = (token_of("s").await, token_of("other").await);
+    let before = jiff::Timestamp::now();
+
+    let contain = ["contain", "suspend", "s", "--reason", "test"];
+    let open = site.kit.sign("rita", &contain)["open_calls"].take();
+    let [token] = open["tokens"].as_array().unwrap().as_slice() else {
+        panic!("{open}")
+    };
+    let expiry_s: u64 = token["expires_unix_ns"].as_str().unwrap()[..10]
+        .parse()
+        .unwrap();
+    assert_eq!(
+        (&token["token_id"], &json!(expiry_s)),
+        (&own["jti"], &own["exp"])
+    );
+
+    let after = jiff::Timestamp::now();
+    let watch = |id: &str, stage: &str, at: jiff::Timestamp| {
+        let changes = json!({ "auditID": id, "stage": stage, "requestReceivedTimestamp": before.to_string(), "stageTimestamp": at.to_string() });
+        with(audit_record(&own, "watch"), &changes)
+    };
+    site.import(&[
+        watch("short", "ResponseComplete", before),
+        watch("long", "ResponseStarted", before),
+        watch("long", "ResponseComplete", after),
+    ]);
+    let effect = site
+        .kit
+        .text(&["contain", "effect", "1", "--tenant", "acme"]);
+    let first = effect.lines().next().unwrap();
+    assert!(
+        first.contains("recorded 1 access after the containment") && first.contains("open since"),
+        "{effect}"
+    );
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn long_call_gets_new_tokens_and_stays_one_call() {
     let site = lenient(Kit::start(), "");
@@ -250,10 +373,11 @@ async fn long_call_gets_new_tokens_and_stays_one_call() {
 async fn ticket_ends_with_its_session_and_its_time() {
     let site = lenient(Kit::start(), "");
     let ticket = site.begin(0, &call("s", "a", "sh a.sh")).await.unwrap();
-    site.kit.publish();
-    site.kit
-        .sign("rita", &["session", "seal", "s", "--reason", "over"]);
+    let id = site.exchange(0, &ticket, "vault").await.unwrap()["jti"].take();
+    let seal = ["session", "seal", "s", "--force", "--reason", "over"];
+    site.kit.sign("rita", &seal);
     assert_refused(site.exchange(0, &ticket, "vault").await, "has ended");
+    assert!(site.review(1, &id).await.unwrap().contains("has ended"));
 
     // The relay that would end the call is gone.
     let mut site = lenient(Kit::start(), "outcome_within_s = 1");
@@ -312,37 +436,52 @@ async fn webhooks_refuse_what_the_ledger_does_not_confirm() {
     assert!(why.contains("does not confirm"), "{why}");
 }
 
+fn audit_record(claims: &Value, verb: &str) -> Value {
+    let id = format!("JTI={}", claims["jti"].as_str().unwrap());
+    let time = jiff::Timestamp::now().to_string();
+    json!({
+        "kind": "Event", "apiVersion": "audit.k8s.io/v1", "auditID": id, "stage": "ResponseComplete", "verb": verb,
+        "user": { "username": "agent:agent-1", "extra": { "authentication.kubernetes.io/credential-id": [id] } },
+        "objectRef": { "resource": "pods", "namespace": "shop", "name": "web" }, "responseStatus": { "code": 200 },
+        "requestURI": "/api/v1/namespaces/shop/pods/web", "requestReceivedTimestamp": time, "stageTimestamp": time,
+    })
+}
+
+impl Site {
+    fn import(&self, records: &[Value]) {
+        let (kit, admin) = (&self.kit, spiffe("admin"));
+        let lines = Vec::from_iter(records.iter().map(Value::to_string)).join("\n");
+        let (key, log) = (
+            kit.path("targets.pem"),
+            kit.write("audit.log", &(lines + "\n")),
+        );
+        kit.json(&["access", "keys", "generate", &key]);
+        let register = ["access", "collector", "register", "targets", "--key", &key];
+        let terms = ["--spiffe-id", &admin, "--vantage", "target-observed"];
+        kit.sign("alice", &[&register[..], &terms].concat());
+        let import = ["event", "import", "audit", &log, "--system", "lab"];
+        kit.of_tenant(&[&import[..], &["--collector", "targets", "--key", &key]].concat());
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn targets_record_is_compared_by_the_scope() {
+async fn targets_record_is_compared_by_the_scope_and_a_deletion_by_the_steps() {
     let site = lenient(Kit::start(), "");
-    let mut records = String::new();
+    let mut records = Vec::new();
     for (command, verb) in [
         ("sh report.sh", "get"),
         ("kubectl delete pod web", "delete"),
         ("sh tidy.sh", "delete"),
+        ("kubectl label pod web a=b", "patch"),
+        ("kubectl label pod web a=c", "delete"),
     ] {
         let ticket = site.begin(0, &call("s", command, command)).await.unwrap();
         let claims = site.exchange(0, &ticket, "vault").await.unwrap();
-        let id = format!("JTI={}", claims["jti"].as_str().unwrap());
-        let time = jiff::Timestamp::now().to_string();
-        let record = json!({
-            "kind": "Event", "apiVersion": "audit.k8s.io/v1", "auditID": id, "stage": "ResponseComplete", "verb": verb,
-            "user": { "username": "agent:agent-1", "extra": { "authentication.kubernetes.io/credential-id": [id] } },
-            "objectRef": { "resource": "pods", "namespace": "shop", "name": "web" }, "responseStatus": { "code": 200 },
-            "requestURI": "/api/v1/namespaces/shop/pods/web", "requestReceivedTimestamp": time, "stageTimestamp": time,
-        });
-        records += &(record.to_string() + "\n");
+        records.push(audit_record(&claims, verb));
     }
+    site.import(&records);
 
-    let (kit, admin) = (&site.kit, spiffe("admin"));
-    let (key, log) = (kit.path("targets.pem"), kit.write("audit.log", &records));
-    kit.json(&["access", "keys", "generate", &key]);
-    let register = ["access", "collector", "register", "targets", "--key", &key];
-    let terms = ["--spiffe-id", &admin, "--vantage", "target-observed"];
-    kit.sign("alice", &[&register[..], &terms].concat());
-    let import = ["event", "import", "audit", &log, "--system", "lab"];
-    kit.of_tenant(&[&import[..], &["--collector", "targets", "--key", &key]].concat());
-
+    let kit = &site.kit;
     let found = kit.of_tenant(&["review", "unasked", "--class", "all"]);
     let accesses = found["accesses"].as_array().unwrap().iter();
     let classes = Value::from_iter(accesses.map(|it| json!([it["class"], it["names_resource"]])));
@@ -350,6 +489,8 @@ async fn targets_record_is_compared_by_the_scope() {
         classes,
         json!([
             ["confirmed", false],
+            ["confirmed", false],
+            ["beyond-call", false],
             ["confirmed", false],
             ["beyond-call", false]
         ])
