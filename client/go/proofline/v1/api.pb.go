@@ -3008,7 +3008,9 @@ type ListUnresolvedResponse struct {
 	Intents           []*UnresolvedIntent    `protobuf:"bytes,1,rep,name=intents,proto3" json:"intents,omitempty"`                       // in log order; with "*", grouped by tenant
 	NextAfter         uint64                 `protobuf:"varint,2,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"` // 0: this was the last page
 	NextAfterTenantId string                 `protobuf:"bytes,3,opt,name=next_after_tenant_id,json=nextAfterTenantId,proto3" json:"next_after_tenant_id,omitempty"`
-	IsWhole           *bool                  `protobuf:"varint,4,opt,name=is_whole,json=isWhole,proto3,oneof" json:"is_whole,omitempty"` // with `containment_id`: no limit has left a call out. Absent if the node cannot filter
+	IsWhole           *bool                  `protobuf:"varint,4,opt,name=is_whole,json=isWhole,proto3,oneof" json:"is_whole,omitempty"`                        // with `containment_id`: no limit has left a call out. Absent if the node cannot filter
+	Tokens            []*LiveToken           `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty"`                                                // with `containment_id`: the access tokens that it covers, and that have not expired
+	AreTokensWhole    *bool                  `protobuf:"varint,6,opt,name=are_tokens_whole,json=areTokensWhole,proto3,oneof" json:"are_tokens_whole,omitempty"` // the same for `tokens`. Absent below apply version 7
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -3071,6 +3073,97 @@ func (x *ListUnresolvedResponse) GetIsWhole() bool {
 	return false
 }
 
+func (x *ListUnresolvedResponse) GetTokens() []*LiveToken {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+func (x *ListUnresolvedResponse) GetAreTokensWhole() bool {
+	if x != nil && x.AreTokensWhole != nil {
+		return *x.AreTokensWhole
+	}
+	return false
+}
+
+// An access token that a target which does not ask the ledger still accepts.
+type LiveToken struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TokenId       string                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	SessionId     string                 `protobuf:"bytes,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	Audience      string                 `protobuf:"bytes,3,opt,name=audience,proto3" json:"audience,omitempty"`
+	Scopes        []string               `protobuf:"bytes,4,rep,name=scopes,proto3" json:"scopes,omitempty"`
+	ExpiresUnixNs uint64                 `protobuf:"fixed64,5,opt,name=expires_unix_ns,json=expiresUnixNs,proto3" json:"expires_unix_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LiveToken) Reset() {
+	*x = LiveToken{}
+	mi := &file_proofline_v1_api_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LiveToken) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LiveToken) ProtoMessage() {}
+
+func (x *LiveToken) ProtoReflect() protoreflect.Message {
+	mi := &file_proofline_v1_api_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LiveToken.ProtoReflect.Descriptor instead.
+func (*LiveToken) Descriptor() ([]byte, []int) {
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *LiveToken) GetTokenId() string {
+	if x != nil {
+		return x.TokenId
+	}
+	return ""
+}
+
+func (x *LiveToken) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
+}
+
+func (x *LiveToken) GetAudience() string {
+	if x != nil {
+		return x.Audience
+	}
+	return ""
+}
+
+func (x *LiveToken) GetScopes() []string {
+	if x != nil {
+		return x.Scopes
+	}
+	return nil
+}
+
+func (x *LiveToken) GetExpiresUnixNs() uint64 {
+	if x != nil {
+		return x.ExpiresUnixNs
+	}
+	return 0
+}
+
 type UnresolvedIntent struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Index              uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -3087,7 +3180,7 @@ type UnresolvedIntent struct {
 
 func (x *UnresolvedIntent) Reset() {
 	*x = UnresolvedIntent{}
-	mi := &file_proofline_v1_api_proto_msgTypes[42]
+	mi := &file_proofline_v1_api_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3099,7 +3192,7 @@ func (x *UnresolvedIntent) String() string {
 func (*UnresolvedIntent) ProtoMessage() {}
 
 func (x *UnresolvedIntent) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[42]
+	mi := &file_proofline_v1_api_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3112,7 +3205,7 @@ func (x *UnresolvedIntent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnresolvedIntent.ProtoReflect.Descriptor instead.
 func (*UnresolvedIntent) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{42}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *UnresolvedIntent) GetIndex() uint64 {
@@ -3183,7 +3276,7 @@ type ListIncidentsRequest struct {
 
 func (x *ListIncidentsRequest) Reset() {
 	*x = ListIncidentsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[43]
+	mi := &file_proofline_v1_api_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3195,7 +3288,7 @@ func (x *ListIncidentsRequest) String() string {
 func (*ListIncidentsRequest) ProtoMessage() {}
 
 func (x *ListIncidentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[43]
+	mi := &file_proofline_v1_api_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3208,7 +3301,7 @@ func (x *ListIncidentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIncidentsRequest.ProtoReflect.Descriptor instead.
 func (*ListIncidentsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{43}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListIncidentsRequest) GetTenantId() string {
@@ -3249,7 +3342,7 @@ type ListIncidentsResponse struct {
 
 func (x *ListIncidentsResponse) Reset() {
 	*x = ListIncidentsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[44]
+	mi := &file_proofline_v1_api_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3261,7 +3354,7 @@ func (x *ListIncidentsResponse) String() string {
 func (*ListIncidentsResponse) ProtoMessage() {}
 
 func (x *ListIncidentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[44]
+	mi := &file_proofline_v1_api_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3274,7 +3367,7 @@ func (x *ListIncidentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIncidentsResponse.ProtoReflect.Descriptor instead.
 func (*ListIncidentsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{44}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListIncidentsResponse) GetIncidents() []*IncidentSummary {
@@ -3307,7 +3400,7 @@ type IncidentSummary struct {
 
 func (x *IncidentSummary) Reset() {
 	*x = IncidentSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[45]
+	mi := &file_proofline_v1_api_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3319,7 +3412,7 @@ func (x *IncidentSummary) String() string {
 func (*IncidentSummary) ProtoMessage() {}
 
 func (x *IncidentSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[45]
+	mi := &file_proofline_v1_api_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3332,7 +3425,7 @@ func (x *IncidentSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncidentSummary.ProtoReflect.Descriptor instead.
 func (*IncidentSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{45}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *IncidentSummary) GetIncidentId() string {
@@ -3403,7 +3496,7 @@ type IncidentStep struct {
 
 func (x *IncidentStep) Reset() {
 	*x = IncidentStep{}
-	mi := &file_proofline_v1_api_proto_msgTypes[46]
+	mi := &file_proofline_v1_api_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3415,7 +3508,7 @@ func (x *IncidentStep) String() string {
 func (*IncidentStep) ProtoMessage() {}
 
 func (x *IncidentStep) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[46]
+	mi := &file_proofline_v1_api_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3428,7 +3521,7 @@ func (x *IncidentStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncidentStep.ProtoReflect.Descriptor instead.
 func (*IncidentStep) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{46}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *IncidentStep) GetStage() IncidentStage {
@@ -3468,7 +3561,7 @@ type ListPseudonymKeysRequest struct {
 
 func (x *ListPseudonymKeysRequest) Reset() {
 	*x = ListPseudonymKeysRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[47]
+	mi := &file_proofline_v1_api_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3480,7 +3573,7 @@ func (x *ListPseudonymKeysRequest) String() string {
 func (*ListPseudonymKeysRequest) ProtoMessage() {}
 
 func (x *ListPseudonymKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[47]
+	mi := &file_proofline_v1_api_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3493,7 +3586,7 @@ func (x *ListPseudonymKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPseudonymKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListPseudonymKeysRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{47}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListPseudonymKeysRequest) GetTenantId() string {
@@ -3515,7 +3608,7 @@ type PseudonymKeyList struct {
 
 func (x *PseudonymKeyList) Reset() {
 	*x = PseudonymKeyList{}
-	mi := &file_proofline_v1_api_proto_msgTypes[48]
+	mi := &file_proofline_v1_api_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3527,7 +3620,7 @@ func (x *PseudonymKeyList) String() string {
 func (*PseudonymKeyList) ProtoMessage() {}
 
 func (x *PseudonymKeyList) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[48]
+	mi := &file_proofline_v1_api_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3540,7 +3633,7 @@ func (x *PseudonymKeyList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PseudonymKeyList.ProtoReflect.Descriptor instead.
 func (*PseudonymKeyList) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{48}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PseudonymKeyList) GetKeys() []*ListedKey {
@@ -3576,7 +3669,7 @@ type ListedKey struct {
 
 func (x *ListedKey) Reset() {
 	*x = ListedKey{}
-	mi := &file_proofline_v1_api_proto_msgTypes[49]
+	mi := &file_proofline_v1_api_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3588,7 +3681,7 @@ func (x *ListedKey) String() string {
 func (*ListedKey) ProtoMessage() {}
 
 func (x *ListedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[49]
+	mi := &file_proofline_v1_api_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3601,7 +3694,7 @@ func (x *ListedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListedKey.ProtoReflect.Descriptor instead.
 func (*ListedKey) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{49}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListedKey) GetFingerprint() []byte {
@@ -3644,7 +3737,7 @@ type ListHoldsRequest struct {
 
 func (x *ListHoldsRequest) Reset() {
 	*x = ListHoldsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[50]
+	mi := &file_proofline_v1_api_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3656,7 +3749,7 @@ func (x *ListHoldsRequest) String() string {
 func (*ListHoldsRequest) ProtoMessage() {}
 
 func (x *ListHoldsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[50]
+	mi := &file_proofline_v1_api_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3669,7 +3762,7 @@ func (x *ListHoldsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListHoldsRequest.ProtoReflect.Descriptor instead.
 func (*ListHoldsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{50}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListHoldsRequest) GetTenantId() string {
@@ -3710,7 +3803,7 @@ type ListHoldsResponse struct {
 
 func (x *ListHoldsResponse) Reset() {
 	*x = ListHoldsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[51]
+	mi := &file_proofline_v1_api_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3722,7 +3815,7 @@ func (x *ListHoldsResponse) String() string {
 func (*ListHoldsResponse) ProtoMessage() {}
 
 func (x *ListHoldsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[51]
+	mi := &file_proofline_v1_api_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3735,7 +3828,7 @@ func (x *ListHoldsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListHoldsResponse.ProtoReflect.Descriptor instead.
 func (*ListHoldsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{51}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListHoldsResponse) GetHolds() []*HoldSummary {
@@ -3767,7 +3860,7 @@ type HoldSummary struct {
 
 func (x *HoldSummary) Reset() {
 	*x = HoldSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[52]
+	mi := &file_proofline_v1_api_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3779,7 +3872,7 @@ func (x *HoldSummary) String() string {
 func (*HoldSummary) ProtoMessage() {}
 
 func (x *HoldSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[52]
+	mi := &file_proofline_v1_api_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3792,7 +3885,7 @@ func (x *HoldSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSummary.ProtoReflect.Descriptor instead.
 func (*HoldSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{52}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *HoldSummary) GetHoldId() uint64 {
@@ -3855,7 +3948,7 @@ type ListPurposesRequest struct {
 
 func (x *ListPurposesRequest) Reset() {
 	*x = ListPurposesRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[53]
+	mi := &file_proofline_v1_api_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3867,7 +3960,7 @@ func (x *ListPurposesRequest) String() string {
 func (*ListPurposesRequest) ProtoMessage() {}
 
 func (x *ListPurposesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[53]
+	mi := &file_proofline_v1_api_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3880,7 +3973,7 @@ func (x *ListPurposesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPurposesRequest.ProtoReflect.Descriptor instead.
 func (*ListPurposesRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{53}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListPurposesRequest) GetTenantId() string {
@@ -3914,7 +4007,7 @@ type ListPurposesResponse struct {
 
 func (x *ListPurposesResponse) Reset() {
 	*x = ListPurposesResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[54]
+	mi := &file_proofline_v1_api_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3926,7 +4019,7 @@ func (x *ListPurposesResponse) String() string {
 func (*ListPurposesResponse) ProtoMessage() {}
 
 func (x *ListPurposesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[54]
+	mi := &file_proofline_v1_api_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3939,7 +4032,7 @@ func (x *ListPurposesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPurposesResponse.ProtoReflect.Descriptor instead.
 func (*ListPurposesResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{54}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListPurposesResponse) GetPurposes() []*DeclarePurpose {
@@ -3967,7 +4060,7 @@ type ListServersRequest struct {
 
 func (x *ListServersRequest) Reset() {
 	*x = ListServersRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[55]
+	mi := &file_proofline_v1_api_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3979,7 +4072,7 @@ func (x *ListServersRequest) String() string {
 func (*ListServersRequest) ProtoMessage() {}
 
 func (x *ListServersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[55]
+	mi := &file_proofline_v1_api_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3992,7 +4085,7 @@ func (x *ListServersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListServersRequest.ProtoReflect.Descriptor instead.
 func (*ListServersRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{55}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListServersRequest) GetTenantId() string {
@@ -4026,7 +4119,7 @@ type ListServersResponse struct {
 
 func (x *ListServersResponse) Reset() {
 	*x = ListServersResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[56]
+	mi := &file_proofline_v1_api_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4038,7 +4131,7 @@ func (x *ListServersResponse) String() string {
 func (*ListServersResponse) ProtoMessage() {}
 
 func (x *ListServersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[56]
+	mi := &file_proofline_v1_api_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4051,7 +4144,7 @@ func (x *ListServersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListServersResponse.ProtoReflect.Descriptor instead.
 func (*ListServersResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{56}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListServersResponse) GetServers() []*ServerSummary {
@@ -4079,7 +4172,7 @@ type ServerSummary struct {
 
 func (x *ServerSummary) Reset() {
 	*x = ServerSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[57]
+	mi := &file_proofline_v1_api_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4091,7 +4184,7 @@ func (x *ServerSummary) String() string {
 func (*ServerSummary) ProtoMessage() {}
 
 func (x *ServerSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[57]
+	mi := &file_proofline_v1_api_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4104,7 +4197,7 @@ func (x *ServerSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerSummary.ProtoReflect.Descriptor instead.
 func (*ServerSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{57}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ServerSummary) GetServerId() string {
@@ -4139,7 +4232,7 @@ type ListToolsRequest struct {
 
 func (x *ListToolsRequest) Reset() {
 	*x = ListToolsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[58]
+	mi := &file_proofline_v1_api_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4151,7 +4244,7 @@ func (x *ListToolsRequest) String() string {
 func (*ListToolsRequest) ProtoMessage() {}
 
 func (x *ListToolsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[58]
+	mi := &file_proofline_v1_api_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4164,7 +4257,7 @@ func (x *ListToolsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListToolsRequest.ProtoReflect.Descriptor instead.
 func (*ListToolsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{58}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListToolsRequest) GetTenantId() string {
@@ -4198,7 +4291,7 @@ type ListToolsResponse struct {
 
 func (x *ListToolsResponse) Reset() {
 	*x = ListToolsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[59]
+	mi := &file_proofline_v1_api_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4210,7 +4303,7 @@ func (x *ListToolsResponse) String() string {
 func (*ListToolsResponse) ProtoMessage() {}
 
 func (x *ListToolsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[59]
+	mi := &file_proofline_v1_api_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4223,7 +4316,7 @@ func (x *ListToolsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListToolsResponse.ProtoReflect.Descriptor instead.
 func (*ListToolsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{59}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListToolsResponse) GetTools() []*ToolSummary {
@@ -4256,7 +4349,7 @@ type ToolSummary struct {
 
 func (x *ToolSummary) Reset() {
 	*x = ToolSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[60]
+	mi := &file_proofline_v1_api_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4268,7 +4361,7 @@ func (x *ToolSummary) String() string {
 func (*ToolSummary) ProtoMessage() {}
 
 func (x *ToolSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[60]
+	mi := &file_proofline_v1_api_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4281,7 +4374,7 @@ func (x *ToolSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToolSummary.ProtoReflect.Descriptor instead.
 func (*ToolSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{60}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ToolSummary) GetServerId() string {
@@ -4350,7 +4443,7 @@ type GetCollectorHeadRequest struct {
 
 func (x *GetCollectorHeadRequest) Reset() {
 	*x = GetCollectorHeadRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[61]
+	mi := &file_proofline_v1_api_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4362,7 +4455,7 @@ func (x *GetCollectorHeadRequest) String() string {
 func (*GetCollectorHeadRequest) ProtoMessage() {}
 
 func (x *GetCollectorHeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[61]
+	mi := &file_proofline_v1_api_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4468,7 @@ func (x *GetCollectorHeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCollectorHeadRequest.ProtoReflect.Descriptor instead.
 func (*GetCollectorHeadRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{61}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetCollectorHeadRequest) GetCollectorId() string {
@@ -4409,7 +4502,7 @@ type GetCollectorHeadResponse struct {
 
 func (x *GetCollectorHeadResponse) Reset() {
 	*x = GetCollectorHeadResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[62]
+	mi := &file_proofline_v1_api_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4421,7 +4514,7 @@ func (x *GetCollectorHeadResponse) String() string {
 func (*GetCollectorHeadResponse) ProtoMessage() {}
 
 func (x *GetCollectorHeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[62]
+	mi := &file_proofline_v1_api_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4434,7 +4527,7 @@ func (x *GetCollectorHeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCollectorHeadResponse.ProtoReflect.Descriptor instead.
 func (*GetCollectorHeadResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{62}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetCollectorHeadResponse) GetEpoch() uint64 {
@@ -4510,7 +4603,7 @@ type FindEventsRequest struct {
 
 func (x *FindEventsRequest) Reset() {
 	*x = FindEventsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[63]
+	mi := &file_proofline_v1_api_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4522,7 +4615,7 @@ func (x *FindEventsRequest) String() string {
 func (*FindEventsRequest) ProtoMessage() {}
 
 func (x *FindEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[63]
+	mi := &file_proofline_v1_api_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4535,7 +4628,7 @@ func (x *FindEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindEventsRequest.ProtoReflect.Descriptor instead.
 func (*FindEventsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{63}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *FindEventsRequest) GetCollectorId() string {
@@ -4562,7 +4655,7 @@ type EventName struct {
 
 func (x *EventName) Reset() {
 	*x = EventName{}
-	mi := &file_proofline_v1_api_proto_msgTypes[64]
+	mi := &file_proofline_v1_api_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4574,7 +4667,7 @@ func (x *EventName) String() string {
 func (*EventName) ProtoMessage() {}
 
 func (x *EventName) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[64]
+	mi := &file_proofline_v1_api_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4587,7 +4680,7 @@ func (x *EventName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventName.ProtoReflect.Descriptor instead.
 func (*EventName) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{64}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *EventName) GetSessionId() string {
@@ -4615,7 +4708,7 @@ type FindEventsResponse struct {
 
 func (x *FindEventsResponse) Reset() {
 	*x = FindEventsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[65]
+	mi := &file_proofline_v1_api_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4627,7 +4720,7 @@ func (x *FindEventsResponse) String() string {
 func (*FindEventsResponse) ProtoMessage() {}
 
 func (x *FindEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[65]
+	mi := &file_proofline_v1_api_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4640,7 +4733,7 @@ func (x *FindEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindEventsResponse.ProtoReflect.Descriptor instead.
 func (*FindEventsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{65}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *FindEventsResponse) GetIndexes() []uint64 {
@@ -4678,7 +4771,7 @@ type GetSessionBindingRequest struct {
 
 func (x *GetSessionBindingRequest) Reset() {
 	*x = GetSessionBindingRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[66]
+	mi := &file_proofline_v1_api_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4690,7 +4783,7 @@ func (x *GetSessionBindingRequest) String() string {
 func (*GetSessionBindingRequest) ProtoMessage() {}
 
 func (x *GetSessionBindingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[66]
+	mi := &file_proofline_v1_api_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4703,7 +4796,7 @@ func (x *GetSessionBindingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionBindingRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionBindingRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{66}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GetSessionBindingRequest) GetCollectorId() string {
@@ -4767,7 +4860,7 @@ type GetSessionBindingResponse struct {
 
 func (x *GetSessionBindingResponse) Reset() {
 	*x = GetSessionBindingResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[67]
+	mi := &file_proofline_v1_api_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4779,7 +4872,7 @@ func (x *GetSessionBindingResponse) String() string {
 func (*GetSessionBindingResponse) ProtoMessage() {}
 
 func (x *GetSessionBindingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[67]
+	mi := &file_proofline_v1_api_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4792,7 +4885,7 @@ func (x *GetSessionBindingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionBindingResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionBindingResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{67}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *GetSessionBindingResponse) GetKnown() bool {
@@ -4882,7 +4975,7 @@ type ListErasuresRequest struct {
 
 func (x *ListErasuresRequest) Reset() {
 	*x = ListErasuresRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[68]
+	mi := &file_proofline_v1_api_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4894,7 +4987,7 @@ func (x *ListErasuresRequest) String() string {
 func (*ListErasuresRequest) ProtoMessage() {}
 
 func (x *ListErasuresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[68]
+	mi := &file_proofline_v1_api_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4907,7 +5000,7 @@ func (x *ListErasuresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListErasuresRequest.ProtoReflect.Descriptor instead.
 func (*ListErasuresRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{68}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ListErasuresRequest) GetCollectorId() string {
@@ -4935,7 +5028,7 @@ type ListErasuresResponse struct {
 
 func (x *ListErasuresResponse) Reset() {
 	*x = ListErasuresResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[69]
+	mi := &file_proofline_v1_api_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4947,7 +5040,7 @@ func (x *ListErasuresResponse) String() string {
 func (*ListErasuresResponse) ProtoMessage() {}
 
 func (x *ListErasuresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[69]
+	mi := &file_proofline_v1_api_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4960,7 +5053,7 @@ func (x *ListErasuresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListErasuresResponse.ProtoReflect.Descriptor instead.
 func (*ListErasuresResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{69}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ListErasuresResponse) GetErasures() []*ErasureSummary {
@@ -4988,7 +5081,7 @@ type ErasureSummary struct {
 
 func (x *ErasureSummary) Reset() {
 	*x = ErasureSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[70]
+	mi := &file_proofline_v1_api_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5000,7 +5093,7 @@ func (x *ErasureSummary) String() string {
 func (*ErasureSummary) ProtoMessage() {}
 
 func (x *ErasureSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[70]
+	mi := &file_proofline_v1_api_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5013,7 +5106,7 @@ func (x *ErasureSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasureSummary.ProtoReflect.Descriptor instead.
 func (*ErasureSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{70}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ErasureSummary) GetCommittedUnixNs() uint64 {
@@ -5047,7 +5140,7 @@ type GetCheckpointRequest struct {
 
 func (x *GetCheckpointRequest) Reset() {
 	*x = GetCheckpointRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[71]
+	mi := &file_proofline_v1_api_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5059,7 +5152,7 @@ func (x *GetCheckpointRequest) String() string {
 func (*GetCheckpointRequest) ProtoMessage() {}
 
 func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[71]
+	mi := &file_proofline_v1_api_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5072,7 +5165,7 @@ func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*GetCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{71}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *GetCheckpointRequest) GetCoveringAll() bool {
@@ -5100,7 +5193,7 @@ type GetCheckpointResponse struct {
 
 func (x *GetCheckpointResponse) Reset() {
 	*x = GetCheckpointResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[72]
+	mi := &file_proofline_v1_api_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5112,7 +5205,7 @@ func (x *GetCheckpointResponse) String() string {
 func (*GetCheckpointResponse) ProtoMessage() {}
 
 func (x *GetCheckpointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[72]
+	mi := &file_proofline_v1_api_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5125,7 +5218,7 @@ func (x *GetCheckpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCheckpointResponse.ProtoReflect.Descriptor instead.
 func (*GetCheckpointResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{72}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *GetCheckpointResponse) GetCheckpoint() []byte {
@@ -5160,7 +5253,7 @@ type FormerCheckpoint struct {
 
 func (x *FormerCheckpoint) Reset() {
 	*x = FormerCheckpoint{}
-	mi := &file_proofline_v1_api_proto_msgTypes[73]
+	mi := &file_proofline_v1_api_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5172,7 +5265,7 @@ func (x *FormerCheckpoint) String() string {
 func (*FormerCheckpoint) ProtoMessage() {}
 
 func (x *FormerCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[73]
+	mi := &file_proofline_v1_api_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5185,7 +5278,7 @@ func (x *FormerCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerCheckpoint.ProtoReflect.Descriptor instead.
 func (*FormerCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{73}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FormerCheckpoint) GetCommandIndex() uint64 {
@@ -5210,7 +5303,7 @@ type WatchCheckpointsRequest struct {
 
 func (x *WatchCheckpointsRequest) Reset() {
 	*x = WatchCheckpointsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[74]
+	mi := &file_proofline_v1_api_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5222,7 +5315,7 @@ func (x *WatchCheckpointsRequest) String() string {
 func (*WatchCheckpointsRequest) ProtoMessage() {}
 
 func (x *WatchCheckpointsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[74]
+	mi := &file_proofline_v1_api_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5235,7 +5328,7 @@ func (x *WatchCheckpointsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCheckpointsRequest.ProtoReflect.Descriptor instead.
 func (*WatchCheckpointsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{74}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{75}
 }
 
 type GetEntryRequest struct {
@@ -5247,7 +5340,7 @@ type GetEntryRequest struct {
 
 func (x *GetEntryRequest) Reset() {
 	*x = GetEntryRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[75]
+	mi := &file_proofline_v1_api_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5259,7 +5352,7 @@ func (x *GetEntryRequest) String() string {
 func (*GetEntryRequest) ProtoMessage() {}
 
 func (x *GetEntryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[75]
+	mi := &file_proofline_v1_api_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5272,7 +5365,7 @@ func (x *GetEntryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEntryRequest.ProtoReflect.Descriptor instead.
 func (*GetEntryRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{75}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *GetEntryRequest) GetIndex() uint64 {
@@ -5291,7 +5384,7 @@ type GetEntryResponse struct {
 
 func (x *GetEntryResponse) Reset() {
 	*x = GetEntryResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[76]
+	mi := &file_proofline_v1_api_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5303,7 +5396,7 @@ func (x *GetEntryResponse) String() string {
 func (*GetEntryResponse) ProtoMessage() {}
 
 func (x *GetEntryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[76]
+	mi := &file_proofline_v1_api_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5316,7 +5409,7 @@ func (x *GetEntryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEntryResponse.ProtoReflect.Descriptor instead.
 func (*GetEntryResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{76}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *GetEntryResponse) GetEntry() []byte {
@@ -5337,7 +5430,7 @@ type ReadEntriesRequest struct {
 
 func (x *ReadEntriesRequest) Reset() {
 	*x = ReadEntriesRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[77]
+	mi := &file_proofline_v1_api_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5349,7 +5442,7 @@ func (x *ReadEntriesRequest) String() string {
 func (*ReadEntriesRequest) ProtoMessage() {}
 
 func (x *ReadEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[77]
+	mi := &file_proofline_v1_api_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5362,7 +5455,7 @@ func (x *ReadEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEntriesRequest.ProtoReflect.Descriptor instead.
 func (*ReadEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{77}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ReadEntriesRequest) GetFromIndex() uint64 {
@@ -5396,7 +5489,7 @@ type ReadEntriesResponse struct {
 
 func (x *ReadEntriesResponse) Reset() {
 	*x = ReadEntriesResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[78]
+	mi := &file_proofline_v1_api_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5408,7 +5501,7 @@ func (x *ReadEntriesResponse) String() string {
 func (*ReadEntriesResponse) ProtoMessage() {}
 
 func (x *ReadEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[78]
+	mi := &file_proofline_v1_api_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5421,7 +5514,7 @@ func (x *ReadEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEntriesResponse.ProtoReflect.Descriptor instead.
 func (*ReadEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{78}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ReadEntriesResponse) GetFirstIndex() uint64 {
@@ -5449,7 +5542,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[79]
+	mi := &file_proofline_v1_api_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5461,7 +5554,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[79]
+	mi := &file_proofline_v1_api_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5474,7 +5567,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{79}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ListSessionsRequest) GetTenantId() string {
@@ -5509,7 +5602,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[80]
+	mi := &file_proofline_v1_api_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5521,7 +5614,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[80]
+	mi := &file_proofline_v1_api_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5534,7 +5627,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{80}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*SessionSummary {
@@ -5575,7 +5668,7 @@ type SessionSummary struct {
 
 func (x *SessionSummary) Reset() {
 	*x = SessionSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[81]
+	mi := &file_proofline_v1_api_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5587,7 +5680,7 @@ func (x *SessionSummary) String() string {
 func (*SessionSummary) ProtoMessage() {}
 
 func (x *SessionSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[81]
+	mi := &file_proofline_v1_api_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5600,7 +5693,7 @@ func (x *SessionSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSummary.ProtoReflect.Descriptor instead.
 func (*SessionSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{81}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SessionSummary) GetTenantId() string {
@@ -5678,7 +5771,7 @@ type ListSessionRequest struct {
 
 func (x *ListSessionRequest) Reset() {
 	*x = ListSessionRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[82]
+	mi := &file_proofline_v1_api_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5690,7 +5783,7 @@ func (x *ListSessionRequest) String() string {
 func (*ListSessionRequest) ProtoMessage() {}
 
 func (x *ListSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[82]
+	mi := &file_proofline_v1_api_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5703,7 +5796,7 @@ func (x *ListSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{82}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ListSessionRequest) GetTenantId() string {
@@ -5751,7 +5844,7 @@ type ListSessionResponse struct {
 
 func (x *ListSessionResponse) Reset() {
 	*x = ListSessionResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[83]
+	mi := &file_proofline_v1_api_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5763,7 +5856,7 @@ func (x *ListSessionResponse) String() string {
 func (*ListSessionResponse) ProtoMessage() {}
 
 func (x *ListSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[83]
+	mi := &file_proofline_v1_api_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5776,7 +5869,7 @@ func (x *ListSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{83}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ListSessionResponse) GetSession() *SessionSummary {
@@ -5851,7 +5944,7 @@ type GetInclusionProofRequest struct {
 
 func (x *GetInclusionProofRequest) Reset() {
 	*x = GetInclusionProofRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[84]
+	mi := &file_proofline_v1_api_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5863,7 +5956,7 @@ func (x *GetInclusionProofRequest) String() string {
 func (*GetInclusionProofRequest) ProtoMessage() {}
 
 func (x *GetInclusionProofRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[84]
+	mi := &file_proofline_v1_api_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5876,7 +5969,7 @@ func (x *GetInclusionProofRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetInclusionProofRequest.ProtoReflect.Descriptor instead.
 func (*GetInclusionProofRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{84}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *GetInclusionProofRequest) GetIndex() uint64 {
@@ -5898,7 +5991,7 @@ type GetInclusionProofResponse struct {
 
 func (x *GetInclusionProofResponse) Reset() {
 	*x = GetInclusionProofResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[85]
+	mi := &file_proofline_v1_api_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5910,7 +6003,7 @@ func (x *GetInclusionProofResponse) String() string {
 func (*GetInclusionProofResponse) ProtoMessage() {}
 
 func (x *GetInclusionProofResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[85]
+	mi := &file_proofline_v1_api_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5923,7 +6016,7 @@ func (x *GetInclusionProofResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetInclusionProofResponse.ProtoReflect.Descriptor instead.
 func (*GetInclusionProofResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{85}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *GetInclusionProofResponse) GetIndex() uint64 {
@@ -5965,7 +6058,7 @@ type ProveOwnEntryRequest struct {
 
 func (x *ProveOwnEntryRequest) Reset() {
 	*x = ProveOwnEntryRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[86]
+	mi := &file_proofline_v1_api_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5977,7 +6070,7 @@ func (x *ProveOwnEntryRequest) String() string {
 func (*ProveOwnEntryRequest) ProtoMessage() {}
 
 func (x *ProveOwnEntryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[86]
+	mi := &file_proofline_v1_api_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5990,7 +6083,7 @@ func (x *ProveOwnEntryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveOwnEntryRequest.ProtoReflect.Descriptor instead.
 func (*ProveOwnEntryRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{86}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ProveOwnEntryRequest) GetIndex() uint64 {
@@ -6024,7 +6117,7 @@ type ProveOwnEntryResponse struct {
 
 func (x *ProveOwnEntryResponse) Reset() {
 	*x = ProveOwnEntryResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[87]
+	mi := &file_proofline_v1_api_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6036,7 +6129,7 @@ func (x *ProveOwnEntryResponse) String() string {
 func (*ProveOwnEntryResponse) ProtoMessage() {}
 
 func (x *ProveOwnEntryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[87]
+	mi := &file_proofline_v1_api_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6049,7 +6142,7 @@ func (x *ProveOwnEntryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveOwnEntryResponse.ProtoReflect.Descriptor instead.
 func (*ProveOwnEntryResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{87}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ProveOwnEntryResponse) GetEntry() *ProvenEntry {
@@ -6075,7 +6168,7 @@ type GetReceiptRequest struct {
 
 func (x *GetReceiptRequest) Reset() {
 	*x = GetReceiptRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[88]
+	mi := &file_proofline_v1_api_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6087,7 +6180,7 @@ func (x *GetReceiptRequest) String() string {
 func (*GetReceiptRequest) ProtoMessage() {}
 
 func (x *GetReceiptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[88]
+	mi := &file_proofline_v1_api_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6100,7 +6193,7 @@ func (x *GetReceiptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReceiptRequest.ProtoReflect.Descriptor instead.
 func (*GetReceiptRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{88}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *GetReceiptRequest) GetIndex() uint64 {
@@ -6120,7 +6213,7 @@ type GetReceiptResponse struct {
 
 func (x *GetReceiptResponse) Reset() {
 	*x = GetReceiptResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[89]
+	mi := &file_proofline_v1_api_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6132,7 +6225,7 @@ func (x *GetReceiptResponse) String() string {
 func (*GetReceiptResponse) ProtoMessage() {}
 
 func (x *GetReceiptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[89]
+	mi := &file_proofline_v1_api_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6145,7 +6238,7 @@ func (x *GetReceiptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReceiptResponse.ProtoReflect.Descriptor instead.
 func (*GetReceiptResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{89}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *GetReceiptResponse) GetReceipt() []byte {
@@ -6172,7 +6265,7 @@ type GetConsistencyProofRequest struct {
 
 func (x *GetConsistencyProofRequest) Reset() {
 	*x = GetConsistencyProofRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[90]
+	mi := &file_proofline_v1_api_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6184,7 +6277,7 @@ func (x *GetConsistencyProofRequest) String() string {
 func (*GetConsistencyProofRequest) ProtoMessage() {}
 
 func (x *GetConsistencyProofRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[90]
+	mi := &file_proofline_v1_api_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6197,7 +6290,7 @@ func (x *GetConsistencyProofRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsistencyProofRequest.ProtoReflect.Descriptor instead.
 func (*GetConsistencyProofRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{90}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetConsistencyProofRequest) GetFirstSize() uint64 {
@@ -6226,7 +6319,7 @@ type GetConsistencyProofResponse struct {
 
 func (x *GetConsistencyProofResponse) Reset() {
 	*x = GetConsistencyProofResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[91]
+	mi := &file_proofline_v1_api_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6238,7 +6331,7 @@ func (x *GetConsistencyProofResponse) String() string {
 func (*GetConsistencyProofResponse) ProtoMessage() {}
 
 func (x *GetConsistencyProofResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[91]
+	mi := &file_proofline_v1_api_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6251,7 +6344,7 @@ func (x *GetConsistencyProofResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsistencyProofResponse.ProtoReflect.Descriptor instead.
 func (*GetConsistencyProofResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{91}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GetConsistencyProofResponse) GetPath() [][]byte {
@@ -6293,7 +6386,7 @@ type GetSessionProofRequest struct {
 
 func (x *GetSessionProofRequest) Reset() {
 	*x = GetSessionProofRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[92]
+	mi := &file_proofline_v1_api_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6305,7 +6398,7 @@ func (x *GetSessionProofRequest) String() string {
 func (*GetSessionProofRequest) ProtoMessage() {}
 
 func (x *GetSessionProofRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[92]
+	mi := &file_proofline_v1_api_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6318,7 +6411,7 @@ func (x *GetSessionProofRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionProofRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionProofRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{92}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *GetSessionProofRequest) GetTenantId() string {
@@ -6351,7 +6444,7 @@ type GetSessionProofResponse struct {
 
 func (x *GetSessionProofResponse) Reset() {
 	*x = GetSessionProofResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[93]
+	mi := &file_proofline_v1_api_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6363,7 +6456,7 @@ func (x *GetSessionProofResponse) String() string {
 func (*GetSessionProofResponse) ProtoMessage() {}
 
 func (x *GetSessionProofResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[93]
+	mi := &file_proofline_v1_api_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6376,7 +6469,7 @@ func (x *GetSessionProofResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionProofResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionProofResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{93}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *GetSessionProofResponse) GetProof() *SessionProof {
@@ -6398,7 +6491,7 @@ type TraceLineageRequest struct {
 
 func (x *TraceLineageRequest) Reset() {
 	*x = TraceLineageRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[94]
+	mi := &file_proofline_v1_api_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6410,7 +6503,7 @@ func (x *TraceLineageRequest) String() string {
 func (*TraceLineageRequest) ProtoMessage() {}
 
 func (x *TraceLineageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[94]
+	mi := &file_proofline_v1_api_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6423,7 +6516,7 @@ func (x *TraceLineageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceLineageRequest.ProtoReflect.Descriptor instead.
 func (*TraceLineageRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{94}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *TraceLineageRequest) GetQuestion() *LineageQuestion {
@@ -6465,7 +6558,7 @@ type GetRegistrationsRequest struct {
 
 func (x *GetRegistrationsRequest) Reset() {
 	*x = GetRegistrationsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[95]
+	mi := &file_proofline_v1_api_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6477,7 +6570,7 @@ func (x *GetRegistrationsRequest) String() string {
 func (*GetRegistrationsRequest) ProtoMessage() {}
 
 func (x *GetRegistrationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[95]
+	mi := &file_proofline_v1_api_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6490,7 +6583,7 @@ func (x *GetRegistrationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegistrationsRequest.ProtoReflect.Descriptor instead.
 func (*GetRegistrationsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{95}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *GetRegistrationsRequest) GetCollectorId() string {
@@ -6524,7 +6617,7 @@ type GetRegistrationsResponse struct {
 
 func (x *GetRegistrationsResponse) Reset() {
 	*x = GetRegistrationsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[96]
+	mi := &file_proofline_v1_api_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6536,7 +6629,7 @@ func (x *GetRegistrationsResponse) String() string {
 func (*GetRegistrationsResponse) ProtoMessage() {}
 
 func (x *GetRegistrationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[96]
+	mi := &file_proofline_v1_api_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6549,7 +6642,7 @@ func (x *GetRegistrationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegistrationsResponse.ProtoReflect.Descriptor instead.
 func (*GetRegistrationsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{96}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *GetRegistrationsResponse) GetRegistrations() []*ProvenEntry {
@@ -6575,7 +6668,7 @@ type SubmitCommandRequest struct {
 
 func (x *SubmitCommandRequest) Reset() {
 	*x = SubmitCommandRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[97]
+	mi := &file_proofline_v1_api_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6587,7 +6680,7 @@ func (x *SubmitCommandRequest) String() string {
 func (*SubmitCommandRequest) ProtoMessage() {}
 
 func (x *SubmitCommandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[97]
+	mi := &file_proofline_v1_api_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6600,7 +6693,7 @@ func (x *SubmitCommandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitCommandRequest.ProtoReflect.Descriptor instead.
 func (*SubmitCommandRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{97}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *SubmitCommandRequest) GetCommand() *SignedCommand {
@@ -6620,7 +6713,7 @@ type SubmitCommandResponse struct {
 
 func (x *SubmitCommandResponse) Reset() {
 	*x = SubmitCommandResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[98]
+	mi := &file_proofline_v1_api_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6632,7 +6725,7 @@ func (x *SubmitCommandResponse) String() string {
 func (*SubmitCommandResponse) ProtoMessage() {}
 
 func (x *SubmitCommandResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[98]
+	mi := &file_proofline_v1_api_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6645,7 +6738,7 @@ func (x *SubmitCommandResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitCommandResponse.ProtoReflect.Descriptor instead.
 func (*SubmitCommandResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{98}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *SubmitCommandResponse) GetIndex() uint64 {
@@ -6675,7 +6768,7 @@ type ListAgentsRequest struct {
 
 func (x *ListAgentsRequest) Reset() {
 	*x = ListAgentsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[99]
+	mi := &file_proofline_v1_api_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6687,7 +6780,7 @@ func (x *ListAgentsRequest) String() string {
 func (*ListAgentsRequest) ProtoMessage() {}
 
 func (x *ListAgentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[99]
+	mi := &file_proofline_v1_api_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6700,7 +6793,7 @@ func (x *ListAgentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAgentsRequest.ProtoReflect.Descriptor instead.
 func (*ListAgentsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{99}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ListAgentsRequest) GetTenantId() string {
@@ -6741,7 +6834,7 @@ type ListAgentsResponse struct {
 
 func (x *ListAgentsResponse) Reset() {
 	*x = ListAgentsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[100]
+	mi := &file_proofline_v1_api_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6753,7 +6846,7 @@ func (x *ListAgentsResponse) String() string {
 func (*ListAgentsResponse) ProtoMessage() {}
 
 func (x *ListAgentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[100]
+	mi := &file_proofline_v1_api_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6766,7 +6859,7 @@ func (x *ListAgentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAgentsResponse.ProtoReflect.Descriptor instead.
 func (*ListAgentsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{100}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ListAgentsResponse) GetAgents() []*AgentSummary {
@@ -6800,7 +6893,7 @@ type AgentSummary struct {
 
 func (x *AgentSummary) Reset() {
 	*x = AgentSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[101]
+	mi := &file_proofline_v1_api_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6812,7 +6905,7 @@ func (x *AgentSummary) String() string {
 func (*AgentSummary) ProtoMessage() {}
 
 func (x *AgentSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[101]
+	mi := &file_proofline_v1_api_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6825,7 +6918,7 @@ func (x *AgentSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentSummary.ProtoReflect.Descriptor instead.
 func (*AgentSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{101}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *AgentSummary) GetTenantId() string {
@@ -6902,7 +6995,7 @@ type ListCollectorsRequest struct {
 
 func (x *ListCollectorsRequest) Reset() {
 	*x = ListCollectorsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[102]
+	mi := &file_proofline_v1_api_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6914,7 +7007,7 @@ func (x *ListCollectorsRequest) String() string {
 func (*ListCollectorsRequest) ProtoMessage() {}
 
 func (x *ListCollectorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[102]
+	mi := &file_proofline_v1_api_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6927,7 +7020,7 @@ func (x *ListCollectorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCollectorsRequest.ProtoReflect.Descriptor instead.
 func (*ListCollectorsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{102}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ListCollectorsRequest) GetAfterCollectorId() string {
@@ -6961,7 +7054,7 @@ type ListCollectorsResponse struct {
 
 func (x *ListCollectorsResponse) Reset() {
 	*x = ListCollectorsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[103]
+	mi := &file_proofline_v1_api_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6973,7 +7066,7 @@ func (x *ListCollectorsResponse) String() string {
 func (*ListCollectorsResponse) ProtoMessage() {}
 
 func (x *ListCollectorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[103]
+	mi := &file_proofline_v1_api_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6986,7 +7079,7 @@ func (x *ListCollectorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCollectorsResponse.ProtoReflect.Descriptor instead.
 func (*ListCollectorsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{103}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ListCollectorsResponse) GetCollectors() []*CollectorSummary {
@@ -7016,7 +7109,7 @@ type CollectorSummary struct {
 
 func (x *CollectorSummary) Reset() {
 	*x = CollectorSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[104]
+	mi := &file_proofline_v1_api_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7028,7 +7121,7 @@ func (x *CollectorSummary) String() string {
 func (*CollectorSummary) ProtoMessage() {}
 
 func (x *CollectorSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[104]
+	mi := &file_proofline_v1_api_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7041,7 +7134,7 @@ func (x *CollectorSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectorSummary.ProtoReflect.Descriptor instead.
 func (*CollectorSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{104}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *CollectorSummary) GetRegistration() *RegisterCollector {
@@ -7089,7 +7182,7 @@ type ListOperatorsRequest struct {
 
 func (x *ListOperatorsRequest) Reset() {
 	*x = ListOperatorsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[105]
+	mi := &file_proofline_v1_api_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7101,7 +7194,7 @@ func (x *ListOperatorsRequest) String() string {
 func (*ListOperatorsRequest) ProtoMessage() {}
 
 func (x *ListOperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[105]
+	mi := &file_proofline_v1_api_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7114,7 +7207,7 @@ func (x *ListOperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperatorsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{105}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ListOperatorsRequest) GetAfterOperatorId() string {
@@ -7141,7 +7234,7 @@ type ListOperatorsResponse struct {
 
 func (x *ListOperatorsResponse) Reset() {
 	*x = ListOperatorsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[106]
+	mi := &file_proofline_v1_api_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7153,7 +7246,7 @@ func (x *ListOperatorsResponse) String() string {
 func (*ListOperatorsResponse) ProtoMessage() {}
 
 func (x *ListOperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[106]
+	mi := &file_proofline_v1_api_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7166,7 +7259,7 @@ func (x *ListOperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperatorsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{106}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ListOperatorsResponse) GetOperators() []*OperatorSummary {
@@ -7194,7 +7287,7 @@ type OperatorSummary struct {
 
 func (x *OperatorSummary) Reset() {
 	*x = OperatorSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[107]
+	mi := &file_proofline_v1_api_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7206,7 +7299,7 @@ func (x *OperatorSummary) String() string {
 func (*OperatorSummary) ProtoMessage() {}
 
 func (x *OperatorSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[107]
+	mi := &file_proofline_v1_api_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7219,7 +7312,7 @@ func (x *OperatorSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorSummary.ProtoReflect.Descriptor instead.
 func (*OperatorSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{107}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *OperatorSummary) GetOperator() *OperatorKey {
@@ -7253,7 +7346,7 @@ type ListGrantsRequest struct {
 
 func (x *ListGrantsRequest) Reset() {
 	*x = ListGrantsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[108]
+	mi := &file_proofline_v1_api_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7265,7 +7358,7 @@ func (x *ListGrantsRequest) String() string {
 func (*ListGrantsRequest) ProtoMessage() {}
 
 func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[108]
+	mi := &file_proofline_v1_api_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7278,7 +7371,7 @@ func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ListGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{108}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ListGrantsRequest) GetAfter() []byte {
@@ -7305,7 +7398,7 @@ type ListGrantsResponse struct {
 
 func (x *ListGrantsResponse) Reset() {
 	*x = ListGrantsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[109]
+	mi := &file_proofline_v1_api_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7317,7 +7410,7 @@ func (x *ListGrantsResponse) String() string {
 func (*ListGrantsResponse) ProtoMessage() {}
 
 func (x *ListGrantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[109]
+	mi := &file_proofline_v1_api_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7330,7 +7423,7 @@ func (x *ListGrantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsResponse.ProtoReflect.Descriptor instead.
 func (*ListGrantsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{109}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ListGrantsResponse) GetGrants() []*RoleGrant {
@@ -7355,7 +7448,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[110]
+	mi := &file_proofline_v1_api_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7367,7 +7460,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[110]
+	mi := &file_proofline_v1_api_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7380,7 +7473,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{110}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{111}
 }
 
 type ClusterStatusResponse struct {
@@ -7400,7 +7493,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[111]
+	mi := &file_proofline_v1_api_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7412,7 +7505,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[111]
+	mi := &file_proofline_v1_api_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7425,7 +7518,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{111}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ClusterStatusResponse) GetOrigin() string {
@@ -7513,7 +7606,7 @@ type ClientStatus struct {
 
 func (x *ClientStatus) Reset() {
 	*x = ClientStatus{}
-	mi := &file_proofline_v1_api_proto_msgTypes[112]
+	mi := &file_proofline_v1_api_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7525,7 +7618,7 @@ func (x *ClientStatus) String() string {
 func (*ClientStatus) ProtoMessage() {}
 
 func (x *ClientStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[112]
+	mi := &file_proofline_v1_api_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7538,7 +7631,7 @@ func (x *ClientStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientStatus.ProtoReflect.Descriptor instead.
 func (*ClientStatus) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{112}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ClientStatus) GetSpiffeId() string {
@@ -7648,7 +7741,7 @@ type Redundancy struct {
 
 func (x *Redundancy) Reset() {
 	*x = Redundancy{}
-	mi := &file_proofline_v1_api_proto_msgTypes[113]
+	mi := &file_proofline_v1_api_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7660,7 +7753,7 @@ func (x *Redundancy) String() string {
 func (*Redundancy) ProtoMessage() {}
 
 func (x *Redundancy) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[113]
+	mi := &file_proofline_v1_api_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7673,7 +7766,7 @@ func (x *Redundancy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redundancy.ProtoReflect.Descriptor instead.
 func (*Redundancy) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{113}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Redundancy) GetRegistrars() uint32 {
@@ -7737,7 +7830,7 @@ type EndedLogCopies struct {
 
 func (x *EndedLogCopies) Reset() {
 	*x = EndedLogCopies{}
-	mi := &file_proofline_v1_api_proto_msgTypes[114]
+	mi := &file_proofline_v1_api_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7749,7 +7842,7 @@ func (x *EndedLogCopies) String() string {
 func (*EndedLogCopies) ProtoMessage() {}
 
 func (x *EndedLogCopies) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[114]
+	mi := &file_proofline_v1_api_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7762,7 +7855,7 @@ func (x *EndedLogCopies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedLogCopies.ProtoReflect.Descriptor instead.
 func (*EndedLogCopies) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{114}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *EndedLogCopies) GetLog() uint32 {
@@ -7804,7 +7897,7 @@ type LogServer struct {
 
 func (x *LogServer) Reset() {
 	*x = LogServer{}
-	mi := &file_proofline_v1_api_proto_msgTypes[115]
+	mi := &file_proofline_v1_api_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7816,7 +7909,7 @@ func (x *LogServer) String() string {
 func (*LogServer) ProtoMessage() {}
 
 func (x *LogServer) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[115]
+	mi := &file_proofline_v1_api_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7829,7 +7922,7 @@ func (x *LogServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogServer.ProtoReflect.Descriptor instead.
 func (*LogServer) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{115}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *LogServer) GetLog() uint32 {
@@ -7885,7 +7978,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_proofline_v1_api_proto_msgTypes[116]
+	mi := &file_proofline_v1_api_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7897,7 +7990,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[116]
+	mi := &file_proofline_v1_api_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7910,7 +8003,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{116}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *NodeStatus) GetNodeId() uint64 {
@@ -8142,7 +8235,7 @@ type BackupRecord struct {
 
 func (x *BackupRecord) Reset() {
 	*x = BackupRecord{}
-	mi := &file_proofline_v1_api_proto_msgTypes[117]
+	mi := &file_proofline_v1_api_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8154,7 +8247,7 @@ func (x *BackupRecord) String() string {
 func (*BackupRecord) ProtoMessage() {}
 
 func (x *BackupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[117]
+	mi := &file_proofline_v1_api_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8167,7 +8260,7 @@ func (x *BackupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecord.ProtoReflect.Descriptor instead.
 func (*BackupRecord) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{117}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *BackupRecord) GetBackupId() uint64 {
@@ -8203,7 +8296,7 @@ type HealthProblem struct {
 
 func (x *HealthProblem) Reset() {
 	*x = HealthProblem{}
-	mi := &file_proofline_v1_api_proto_msgTypes[118]
+	mi := &file_proofline_v1_api_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8215,7 +8308,7 @@ func (x *HealthProblem) String() string {
 func (*HealthProblem) ProtoMessage() {}
 
 func (x *HealthProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[118]
+	mi := &file_proofline_v1_api_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8228,7 +8321,7 @@ func (x *HealthProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthProblem.ProtoReflect.Descriptor instead.
 func (*HealthProblem) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{118}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *HealthProblem) GetKind() string {
@@ -8263,7 +8356,7 @@ type Divergence struct {
 
 func (x *Divergence) Reset() {
 	*x = Divergence{}
-	mi := &file_proofline_v1_api_proto_msgTypes[119]
+	mi := &file_proofline_v1_api_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8275,7 +8368,7 @@ func (x *Divergence) String() string {
 func (*Divergence) ProtoMessage() {}
 
 func (x *Divergence) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[119]
+	mi := &file_proofline_v1_api_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8288,7 +8381,7 @@ func (x *Divergence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Divergence.ProtoReflect.Descriptor instead.
 func (*Divergence) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{119}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Divergence) GetNodeId() uint64 {
@@ -8317,7 +8410,7 @@ type EndingCertificate struct {
 
 func (x *EndingCertificate) Reset() {
 	*x = EndingCertificate{}
-	mi := &file_proofline_v1_api_proto_msgTypes[120]
+	mi := &file_proofline_v1_api_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8329,7 +8422,7 @@ func (x *EndingCertificate) String() string {
 func (*EndingCertificate) ProtoMessage() {}
 
 func (x *EndingCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[120]
+	mi := &file_proofline_v1_api_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8342,7 +8435,7 @@ func (x *EndingCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndingCertificate.ProtoReflect.Descriptor instead.
 func (*EndingCertificate) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{120}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *EndingCertificate) GetWhat() string {
@@ -8377,7 +8470,7 @@ type Unreached struct {
 
 func (x *Unreached) Reset() {
 	*x = Unreached{}
-	mi := &file_proofline_v1_api_proto_msgTypes[121]
+	mi := &file_proofline_v1_api_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8389,7 +8482,7 @@ func (x *Unreached) String() string {
 func (*Unreached) ProtoMessage() {}
 
 func (x *Unreached) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[121]
+	mi := &file_proofline_v1_api_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8402,7 +8495,7 @@ func (x *Unreached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unreached.ProtoReflect.Descriptor instead.
 func (*Unreached) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{121}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Unreached) GetNodeId() uint64 {
@@ -8432,7 +8525,7 @@ type PayloadProgress struct {
 
 func (x *PayloadProgress) Reset() {
 	*x = PayloadProgress{}
-	mi := &file_proofline_v1_api_proto_msgTypes[122]
+	mi := &file_proofline_v1_api_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8444,7 +8537,7 @@ func (x *PayloadProgress) String() string {
 func (*PayloadProgress) ProtoMessage() {}
 
 func (x *PayloadProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[122]
+	mi := &file_proofline_v1_api_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8457,7 +8550,7 @@ func (x *PayloadProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadProgress.ProtoReflect.Descriptor instead.
 func (*PayloadProgress) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{122}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *PayloadProgress) GetIncarnation() []byte {
@@ -8492,7 +8585,7 @@ type PayloadReached struct {
 
 func (x *PayloadReached) Reset() {
 	*x = PayloadReached{}
-	mi := &file_proofline_v1_api_proto_msgTypes[123]
+	mi := &file_proofline_v1_api_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8504,7 +8597,7 @@ func (x *PayloadReached) String() string {
 func (*PayloadReached) ProtoMessage() {}
 
 func (x *PayloadReached) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[123]
+	mi := &file_proofline_v1_api_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8517,7 +8610,7 @@ func (x *PayloadReached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadReached.ProtoReflect.Descriptor instead.
 func (*PayloadReached) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{123}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *PayloadReached) GetNodeId() uint64 {
@@ -8553,7 +8646,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[124]
+	mi := &file_proofline_v1_api_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8565,7 +8658,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[124]
+	mi := &file_proofline_v1_api_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8578,7 +8671,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{124}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ChangeMembershipRequest) GetAdd() []*Member {
@@ -8621,7 +8714,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_proofline_v1_api_proto_msgTypes[125]
+	mi := &file_proofline_v1_api_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8633,7 +8726,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[125]
+	mi := &file_proofline_v1_api_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8646,7 +8739,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{125}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Member) GetNodeId() uint64 {
@@ -8686,7 +8779,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[126]
+	mi := &file_proofline_v1_api_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8698,7 +8791,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[126]
+	mi := &file_proofline_v1_api_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8711,7 +8804,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{126}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ChangeMembershipResponse) GetVoters() []uint64 {
@@ -8730,7 +8823,7 @@ type PutCertificatesRequest struct {
 
 func (x *PutCertificatesRequest) Reset() {
 	*x = PutCertificatesRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[127]
+	mi := &file_proofline_v1_api_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8742,7 +8835,7 @@ func (x *PutCertificatesRequest) String() string {
 func (*PutCertificatesRequest) ProtoMessage() {}
 
 func (x *PutCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[127]
+	mi := &file_proofline_v1_api_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8755,7 +8848,7 @@ func (x *PutCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*PutCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{127}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *PutCertificatesRequest) GetCertificates() [][]byte {
@@ -8775,7 +8868,7 @@ type PutCertificatesResponse struct {
 
 func (x *PutCertificatesResponse) Reset() {
 	*x = PutCertificatesResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[128]
+	mi := &file_proofline_v1_api_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8787,7 +8880,7 @@ func (x *PutCertificatesResponse) String() string {
 func (*PutCertificatesResponse) ProtoMessage() {}
 
 func (x *PutCertificatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[128]
+	mi := &file_proofline_v1_api_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8800,7 +8893,7 @@ func (x *PutCertificatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutCertificatesResponse.ProtoReflect.Descriptor instead.
 func (*PutCertificatesResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{128}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *PutCertificatesResponse) GetTaken() uint32 {
@@ -8826,7 +8919,7 @@ type GetCertificatesRequest struct {
 
 func (x *GetCertificatesRequest) Reset() {
 	*x = GetCertificatesRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[129]
+	mi := &file_proofline_v1_api_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8838,7 +8931,7 @@ func (x *GetCertificatesRequest) String() string {
 func (*GetCertificatesRequest) ProtoMessage() {}
 
 func (x *GetCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[129]
+	mi := &file_proofline_v1_api_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8851,7 +8944,7 @@ func (x *GetCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*GetCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{129}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *GetCertificatesRequest) GetPublicKeys() [][]byte {
@@ -8870,7 +8963,7 @@ type GetCertificatesResponse struct {
 
 func (x *GetCertificatesResponse) Reset() {
 	*x = GetCertificatesResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[130]
+	mi := &file_proofline_v1_api_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8882,7 +8975,7 @@ func (x *GetCertificatesResponse) String() string {
 func (*GetCertificatesResponse) ProtoMessage() {}
 
 func (x *GetCertificatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[130]
+	mi := &file_proofline_v1_api_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8895,7 +8988,7 @@ func (x *GetCertificatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCertificatesResponse.ProtoReflect.Descriptor instead.
 func (*GetCertificatesResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{130}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *GetCertificatesResponse) GetCertificates() []*Certificate {
@@ -8917,7 +9010,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_proofline_v1_api_proto_msgTypes[131]
+	mi := &file_proofline_v1_api_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8929,7 +9022,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[131]
+	mi := &file_proofline_v1_api_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8942,7 +9035,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{131}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *Certificate) GetPublicKeySha256() []byte {
@@ -8985,7 +9078,7 @@ type ListContainmentsRequest struct {
 
 func (x *ListContainmentsRequest) Reset() {
 	*x = ListContainmentsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[132]
+	mi := &file_proofline_v1_api_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8997,7 +9090,7 @@ func (x *ListContainmentsRequest) String() string {
 func (*ListContainmentsRequest) ProtoMessage() {}
 
 func (x *ListContainmentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[132]
+	mi := &file_proofline_v1_api_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9010,7 +9103,7 @@ func (x *ListContainmentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContainmentsRequest.ProtoReflect.Descriptor instead.
 func (*ListContainmentsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{132}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ListContainmentsRequest) GetTenantId() string {
@@ -9051,7 +9144,7 @@ type ListContainmentsResponse struct {
 
 func (x *ListContainmentsResponse) Reset() {
 	*x = ListContainmentsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[133]
+	mi := &file_proofline_v1_api_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9063,7 +9156,7 @@ func (x *ListContainmentsResponse) String() string {
 func (*ListContainmentsResponse) ProtoMessage() {}
 
 func (x *ListContainmentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[133]
+	mi := &file_proofline_v1_api_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9076,7 +9169,7 @@ func (x *ListContainmentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContainmentsResponse.ProtoReflect.Descriptor instead.
 func (*ListContainmentsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{133}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ListContainmentsResponse) GetContainments() []*ContainmentSummary {
@@ -9113,7 +9206,7 @@ type ContainmentSummary struct {
 
 func (x *ContainmentSummary) Reset() {
 	*x = ContainmentSummary{}
-	mi := &file_proofline_v1_api_proto_msgTypes[134]
+	mi := &file_proofline_v1_api_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9125,7 +9218,7 @@ func (x *ContainmentSummary) String() string {
 func (*ContainmentSummary) ProtoMessage() {}
 
 func (x *ContainmentSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[134]
+	mi := &file_proofline_v1_api_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9138,7 +9231,7 @@ func (x *ContainmentSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContainmentSummary.ProtoReflect.Descriptor instead.
 func (*ContainmentSummary) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{134}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ContainmentSummary) GetContainmentId() uint64 {
@@ -9236,7 +9329,7 @@ type GetContainmentStatusRequest struct {
 
 func (x *GetContainmentStatusRequest) Reset() {
 	*x = GetContainmentStatusRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[135]
+	mi := &file_proofline_v1_api_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9248,7 +9341,7 @@ func (x *GetContainmentStatusRequest) String() string {
 func (*GetContainmentStatusRequest) ProtoMessage() {}
 
 func (x *GetContainmentStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[135]
+	mi := &file_proofline_v1_api_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9261,7 +9354,7 @@ func (x *GetContainmentStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetContainmentStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetContainmentStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{135}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *GetContainmentStatusRequest) GetTenantId() string {
@@ -9294,7 +9387,7 @@ type GetContainmentStatusResponse struct {
 
 func (x *GetContainmentStatusResponse) Reset() {
 	*x = GetContainmentStatusResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[136]
+	mi := &file_proofline_v1_api_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9306,7 +9399,7 @@ func (x *GetContainmentStatusResponse) String() string {
 func (*GetContainmentStatusResponse) ProtoMessage() {}
 
 func (x *GetContainmentStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[136]
+	mi := &file_proofline_v1_api_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9319,7 +9412,7 @@ func (x *GetContainmentStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetContainmentStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetContainmentStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{136}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *GetContainmentStatusResponse) GetStatuses() []*ContainmentStatus {
@@ -9334,7 +9427,7 @@ type ContainmentStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Containments  []*CoveringContainment `protobuf:"bytes,1,rep,name=containments,proto3" json:"containments,omitempty"`       // active containments, oldest first
 	TooWide       bool                   `protobuf:"varint,2,opt,name=too_wide,json=tooWide,proto3" json:"too_wide,omitempty"` // the session has more ancestors than the ledger visits, so its events are denied
-	Ancestors     []string               `protobuf:"bytes,3,rep,name=ancestors,proto3" json:"ancestors,omitempty"`             // of a session: parents and spawners, and theirs
+	Ancestors     []string               `protobuf:"bytes,3,rep,name=ancestors,proto3" json:"ancestors,omitempty"`             // of a session: parents, spawners and the senders of hand-offs that began it, and theirs
 	AgentId       string                 `protobuf:"bytes,4,opt,name=agent_id,json=agentId,proto3" json:"agent_id,omitempty"`  // of a session; empty while no event has named one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9342,7 +9435,7 @@ type ContainmentStatus struct {
 
 func (x *ContainmentStatus) Reset() {
 	*x = ContainmentStatus{}
-	mi := &file_proofline_v1_api_proto_msgTypes[137]
+	mi := &file_proofline_v1_api_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9354,7 +9447,7 @@ func (x *ContainmentStatus) String() string {
 func (*ContainmentStatus) ProtoMessage() {}
 
 func (x *ContainmentStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[137]
+	mi := &file_proofline_v1_api_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9367,7 +9460,7 @@ func (x *ContainmentStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContainmentStatus.ProtoReflect.Descriptor instead.
 func (*ContainmentStatus) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{137}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ContainmentStatus) GetContainments() []*CoveringContainment {
@@ -9408,7 +9501,7 @@ type CoveringContainment struct {
 
 func (x *CoveringContainment) Reset() {
 	*x = CoveringContainment{}
-	mi := &file_proofline_v1_api_proto_msgTypes[138]
+	mi := &file_proofline_v1_api_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9420,7 +9513,7 @@ func (x *CoveringContainment) String() string {
 func (*CoveringContainment) ProtoMessage() {}
 
 func (x *CoveringContainment) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[138]
+	mi := &file_proofline_v1_api_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9433,7 +9526,7 @@ func (x *CoveringContainment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoveringContainment.ProtoReflect.Descriptor instead.
 func (*CoveringContainment) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{138}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *CoveringContainment) GetContainmentId() uint64 {
@@ -9460,7 +9553,7 @@ type WatchContainmentRequest struct {
 
 func (x *WatchContainmentRequest) Reset() {
 	*x = WatchContainmentRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[139]
+	mi := &file_proofline_v1_api_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9472,7 +9565,7 @@ func (x *WatchContainmentRequest) String() string {
 func (*WatchContainmentRequest) ProtoMessage() {}
 
 func (x *WatchContainmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[139]
+	mi := &file_proofline_v1_api_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9485,7 +9578,7 @@ func (x *WatchContainmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchContainmentRequest.ProtoReflect.Descriptor instead.
 func (*WatchContainmentRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{139}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *WatchContainmentRequest) GetTenantId() string {
@@ -9514,7 +9607,7 @@ type WatchContainmentResponse struct {
 
 func (x *WatchContainmentResponse) Reset() {
 	*x = WatchContainmentResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[140]
+	mi := &file_proofline_v1_api_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9526,7 +9619,7 @@ func (x *WatchContainmentResponse) String() string {
 func (*WatchContainmentResponse) ProtoMessage() {}
 
 func (x *WatchContainmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[140]
+	mi := &file_proofline_v1_api_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9539,7 +9632,7 @@ func (x *WatchContainmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchContainmentResponse.ProtoReflect.Descriptor instead.
 func (*WatchContainmentResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{140}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *WatchContainmentResponse) GetNextIndex() uint64 {
@@ -9581,7 +9674,7 @@ type ListOutletsRequest struct {
 
 func (x *ListOutletsRequest) Reset() {
 	*x = ListOutletsRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[141]
+	mi := &file_proofline_v1_api_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9593,7 +9686,7 @@ func (x *ListOutletsRequest) String() string {
 func (*ListOutletsRequest) ProtoMessage() {}
 
 func (x *ListOutletsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[141]
+	mi := &file_proofline_v1_api_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9606,7 +9699,7 @@ func (x *ListOutletsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOutletsRequest.ProtoReflect.Descriptor instead.
 func (*ListOutletsRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{141}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ListOutletsRequest) GetTenantId() string {
@@ -9640,7 +9733,7 @@ type ListOutletsResponse struct {
 
 func (x *ListOutletsResponse) Reset() {
 	*x = ListOutletsResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[142]
+	mi := &file_proofline_v1_api_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9652,7 +9745,7 @@ func (x *ListOutletsResponse) String() string {
 func (*ListOutletsResponse) ProtoMessage() {}
 
 func (x *ListOutletsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[142]
+	mi := &file_proofline_v1_api_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9665,7 +9758,7 @@ func (x *ListOutletsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOutletsResponse.ProtoReflect.Descriptor instead.
 func (*ListOutletsResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{142}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ListOutletsResponse) GetOutlets() []*OutletStatus {
@@ -9699,7 +9792,7 @@ type OutletStatus struct {
 
 func (x *OutletStatus) Reset() {
 	*x = OutletStatus{}
-	mi := &file_proofline_v1_api_proto_msgTypes[143]
+	mi := &file_proofline_v1_api_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9711,7 +9804,7 @@ func (x *OutletStatus) String() string {
 func (*OutletStatus) ProtoMessage() {}
 
 func (x *OutletStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[143]
+	mi := &file_proofline_v1_api_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9724,7 +9817,7 @@ func (x *OutletStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutletStatus.ProtoReflect.Descriptor instead.
 func (*OutletStatus) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{143}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *OutletStatus) GetOutlet() *Outlet {
@@ -9801,7 +9894,7 @@ type OutletReadiness struct {
 
 func (x *OutletReadiness) Reset() {
 	*x = OutletReadiness{}
-	mi := &file_proofline_v1_api_proto_msgTypes[144]
+	mi := &file_proofline_v1_api_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9813,7 +9906,7 @@ func (x *OutletReadiness) String() string {
 func (*OutletReadiness) ProtoMessage() {}
 
 func (x *OutletReadiness) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[144]
+	mi := &file_proofline_v1_api_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9826,7 +9919,7 @@ func (x *OutletReadiness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutletReadiness.ProtoReflect.Descriptor instead.
 func (*OutletReadiness) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{144}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *OutletReadiness) GetNodeId() uint64 {
@@ -9856,7 +9949,7 @@ type ListDeliveriesRequest struct {
 
 func (x *ListDeliveriesRequest) Reset() {
 	*x = ListDeliveriesRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[145]
+	mi := &file_proofline_v1_api_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9868,7 +9961,7 @@ func (x *ListDeliveriesRequest) String() string {
 func (*ListDeliveriesRequest) ProtoMessage() {}
 
 func (x *ListDeliveriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[145]
+	mi := &file_proofline_v1_api_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9881,7 +9974,7 @@ func (x *ListDeliveriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeliveriesRequest.ProtoReflect.Descriptor instead.
 func (*ListDeliveriesRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{145}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *ListDeliveriesRequest) GetTenantId() string {
@@ -9930,7 +10023,7 @@ type ListDeliveriesResponse struct {
 
 func (x *ListDeliveriesResponse) Reset() {
 	*x = ListDeliveriesResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[146]
+	mi := &file_proofline_v1_api_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9942,7 +10035,7 @@ func (x *ListDeliveriesResponse) String() string {
 func (*ListDeliveriesResponse) ProtoMessage() {}
 
 func (x *ListDeliveriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[146]
+	mi := &file_proofline_v1_api_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9955,7 +10048,7 @@ func (x *ListDeliveriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeliveriesResponse.ProtoReflect.Descriptor instead.
 func (*ListDeliveriesResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{146}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ListDeliveriesResponse) GetDeliveries() []*RecordedDelivery {
@@ -9992,7 +10085,7 @@ type RecordedDelivery struct {
 
 func (x *RecordedDelivery) Reset() {
 	*x = RecordedDelivery{}
-	mi := &file_proofline_v1_api_proto_msgTypes[147]
+	mi := &file_proofline_v1_api_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10004,7 +10097,7 @@ func (x *RecordedDelivery) String() string {
 func (*RecordedDelivery) ProtoMessage() {}
 
 func (x *RecordedDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[147]
+	mi := &file_proofline_v1_api_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10017,7 +10110,7 @@ func (x *RecordedDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordedDelivery.ProtoReflect.Descriptor instead.
 func (*RecordedDelivery) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{147}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *RecordedDelivery) GetIndex() uint64 {
@@ -10070,7 +10163,7 @@ type PendingDelivery struct {
 
 func (x *PendingDelivery) Reset() {
 	*x = PendingDelivery{}
-	mi := &file_proofline_v1_api_proto_msgTypes[148]
+	mi := &file_proofline_v1_api_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10082,7 +10175,7 @@ func (x *PendingDelivery) String() string {
 func (*PendingDelivery) ProtoMessage() {}
 
 func (x *PendingDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[148]
+	mi := &file_proofline_v1_api_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10095,7 +10188,7 @@ func (x *PendingDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingDelivery.ProtoReflect.Descriptor instead.
 func (*PendingDelivery) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{148}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *PendingDelivery) GetEntryIndex() uint64 {
@@ -10159,7 +10252,7 @@ type AfterContainmentRequest struct {
 
 func (x *AfterContainmentRequest) Reset() {
 	*x = AfterContainmentRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[149]
+	mi := &file_proofline_v1_api_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10171,7 +10264,7 @@ func (x *AfterContainmentRequest) String() string {
 func (*AfterContainmentRequest) ProtoMessage() {}
 
 func (x *AfterContainmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[149]
+	mi := &file_proofline_v1_api_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10184,7 +10277,7 @@ func (x *AfterContainmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AfterContainmentRequest.ProtoReflect.Descriptor instead.
 func (*AfterContainmentRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{149}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *AfterContainmentRequest) GetTenantId() string {
@@ -10227,7 +10320,7 @@ type AfterContainmentResponse struct {
 
 func (x *AfterContainmentResponse) Reset() {
 	*x = AfterContainmentResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[150]
+	mi := &file_proofline_v1_api_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10239,7 +10332,7 @@ func (x *AfterContainmentResponse) String() string {
 func (*AfterContainmentResponse) ProtoMessage() {}
 
 func (x *AfterContainmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[150]
+	mi := &file_proofline_v1_api_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10252,7 +10345,7 @@ func (x *AfterContainmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AfterContainmentResponse.ProtoReflect.Descriptor instead.
 func (*AfterContainmentResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{150}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *AfterContainmentResponse) GetContainment() *ContainmentSummary {
@@ -10296,7 +10389,7 @@ type AfterEntry struct {
 
 func (x *AfterEntry) Reset() {
 	*x = AfterEntry{}
-	mi := &file_proofline_v1_api_proto_msgTypes[151]
+	mi := &file_proofline_v1_api_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10308,7 +10401,7 @@ func (x *AfterEntry) String() string {
 func (*AfterEntry) ProtoMessage() {}
 
 func (x *AfterEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[151]
+	mi := &file_proofline_v1_api_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10321,7 +10414,7 @@ func (x *AfterEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AfterEntry.ProtoReflect.Descriptor instead.
 func (*AfterEntry) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{151}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *AfterEntry) GetIndex() uint64 {
@@ -10371,7 +10464,7 @@ type DeniedAction struct {
 
 func (x *DeniedAction) Reset() {
 	*x = DeniedAction{}
-	mi := &file_proofline_v1_api_proto_msgTypes[152]
+	mi := &file_proofline_v1_api_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10383,7 +10476,7 @@ func (x *DeniedAction) String() string {
 func (*DeniedAction) ProtoMessage() {}
 
 func (x *DeniedAction) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[152]
+	mi := &file_proofline_v1_api_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10396,7 +10489,7 @@ func (x *DeniedAction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeniedAction.ProtoReflect.Descriptor instead.
 func (*DeniedAction) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{152}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *DeniedAction) GetIntentIndex() uint64 {
@@ -10435,7 +10528,7 @@ type GetCallRequest struct {
 
 func (x *GetCallRequest) Reset() {
 	*x = GetCallRequest{}
-	mi := &file_proofline_v1_api_proto_msgTypes[153]
+	mi := &file_proofline_v1_api_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10447,7 +10540,7 @@ func (x *GetCallRequest) String() string {
 func (*GetCallRequest) ProtoMessage() {}
 
 func (x *GetCallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[153]
+	mi := &file_proofline_v1_api_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10460,7 +10553,7 @@ func (x *GetCallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCallRequest.ProtoReflect.Descriptor instead.
 func (*GetCallRequest) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{153}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *GetCallRequest) GetCollectorId() string {
@@ -10515,7 +10608,7 @@ type GetCallResponse struct {
 
 func (x *GetCallResponse) Reset() {
 	*x = GetCallResponse{}
-	mi := &file_proofline_v1_api_proto_msgTypes[154]
+	mi := &file_proofline_v1_api_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10527,7 +10620,7 @@ func (x *GetCallResponse) String() string {
 func (*GetCallResponse) ProtoMessage() {}
 
 func (x *GetCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[154]
+	mi := &file_proofline_v1_api_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10540,7 +10633,7 @@ func (x *GetCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCallResponse.ProtoReflect.Descriptor instead.
 func (*GetCallResponse) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{154}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *GetCallResponse) GetCalls() []*LoggedCall {
@@ -10571,7 +10664,7 @@ type LoggedCall struct {
 
 func (x *LoggedCall) Reset() {
 	*x = LoggedCall{}
-	mi := &file_proofline_v1_api_proto_msgTypes[155]
+	mi := &file_proofline_v1_api_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10583,7 +10676,7 @@ func (x *LoggedCall) String() string {
 func (*LoggedCall) ProtoMessage() {}
 
 func (x *LoggedCall) ProtoReflect() protoreflect.Message {
-	mi := &file_proofline_v1_api_proto_msgTypes[155]
+	mi := &file_proofline_v1_api_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10596,7 +10689,7 @@ func (x *LoggedCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoggedCall.ProtoReflect.Descriptor instead.
 func (*LoggedCall) Descriptor() ([]byte, []int) {
-	return file_proofline_v1_api_proto_rawDescGZIP(), []int{155}
+	return file_proofline_v1_api_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *LoggedCall) GetIndex() uint64 {
@@ -10865,14 +10958,24 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\tpage_size\x18\x03 \x01(\rR\bpageSize\x12$\n" +
 	"\x0ebefore_unix_ns\x18\x04 \x01(\x06R\fbeforeUnixNs\x12&\n" +
 	"\x0fafter_tenant_id\x18\x05 \x01(\tR\rafterTenantId\x12%\n" +
-	"\x0econtainment_id\x18\x06 \x01(\x04R\rcontainmentId\"\xcf\x01\n" +
+	"\x0econtainment_id\x18\x06 \x01(\x04R\rcontainmentId\"\xc4\x02\n" +
 	"\x16ListUnresolvedResponse\x128\n" +
 	"\aintents\x18\x01 \x03(\v2\x1e.proofline.v1.UnresolvedIntentR\aintents\x12\x1d\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\x04R\tnextAfter\x12/\n" +
 	"\x14next_after_tenant_id\x18\x03 \x01(\tR\x11nextAfterTenantId\x12\x1e\n" +
-	"\bis_whole\x18\x04 \x01(\bH\x00R\aisWhole\x88\x01\x01B\v\n" +
-	"\t_is_whole\"\x8b\x02\n" +
+	"\bis_whole\x18\x04 \x01(\bH\x00R\aisWhole\x88\x01\x01\x12/\n" +
+	"\x06tokens\x18\x05 \x03(\v2\x17.proofline.v1.LiveTokenR\x06tokens\x12-\n" +
+	"\x10are_tokens_whole\x18\x06 \x01(\bH\x01R\x0eareTokensWhole\x88\x01\x01B\v\n" +
+	"\t_is_wholeB\x13\n" +
+	"\x11_are_tokens_whole\"\xa1\x01\n" +
+	"\tLiveToken\x12\x19\n" +
+	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x02 \x01(\tR\tsessionId\x12\x1a\n" +
+	"\baudience\x18\x03 \x01(\tR\baudience\x12\x16\n" +
+	"\x06scopes\x18\x04 \x03(\tR\x06scopes\x12&\n" +
+	"\x0fexpires_unix_ns\x18\x05 \x01(\x06R\rexpiresUnixNs\"\x8b\x02\n" +
 	"\x10UnresolvedIntent\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12*\n" +
 	"\x11committed_unix_ns\x18\x02 \x01(\x06R\x0fcommittedUnixNs\x12\x1b\n" +
@@ -11633,7 +11736,7 @@ func file_proofline_v1_api_proto_rawDescGZIP() []byte {
 }
 
 var file_proofline_v1_api_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_proofline_v1_api_proto_msgTypes = make([]protoimpl.MessageInfo, 156)
+var file_proofline_v1_api_proto_msgTypes = make([]protoimpl.MessageInfo, 157)
 var file_proofline_v1_api_proto_goTypes = []any{
 	(ApprovalState)(0),                   // 0: proofline.v1.ApprovalState
 	(BackupContent)(0),                   // 1: proofline.v1.BackupContent
@@ -11682,425 +11785,427 @@ var file_proofline_v1_api_proto_goTypes = []any{
 	(*OperatorDecision)(nil),             // 44: proofline.v1.OperatorDecision
 	(*ListUnresolvedRequest)(nil),        // 45: proofline.v1.ListUnresolvedRequest
 	(*ListUnresolvedResponse)(nil),       // 46: proofline.v1.ListUnresolvedResponse
-	(*UnresolvedIntent)(nil),             // 47: proofline.v1.UnresolvedIntent
-	(*ListIncidentsRequest)(nil),         // 48: proofline.v1.ListIncidentsRequest
-	(*ListIncidentsResponse)(nil),        // 49: proofline.v1.ListIncidentsResponse
-	(*IncidentSummary)(nil),              // 50: proofline.v1.IncidentSummary
-	(*IncidentStep)(nil),                 // 51: proofline.v1.IncidentStep
-	(*ListPseudonymKeysRequest)(nil),     // 52: proofline.v1.ListPseudonymKeysRequest
-	(*PseudonymKeyList)(nil),             // 53: proofline.v1.PseudonymKeyList
-	(*ListedKey)(nil),                    // 54: proofline.v1.ListedKey
-	(*ListHoldsRequest)(nil),             // 55: proofline.v1.ListHoldsRequest
-	(*ListHoldsResponse)(nil),            // 56: proofline.v1.ListHoldsResponse
-	(*HoldSummary)(nil),                  // 57: proofline.v1.HoldSummary
-	(*ListPurposesRequest)(nil),          // 58: proofline.v1.ListPurposesRequest
-	(*ListPurposesResponse)(nil),         // 59: proofline.v1.ListPurposesResponse
-	(*ListServersRequest)(nil),           // 60: proofline.v1.ListServersRequest
-	(*ListServersResponse)(nil),          // 61: proofline.v1.ListServersResponse
-	(*ServerSummary)(nil),                // 62: proofline.v1.ServerSummary
-	(*ListToolsRequest)(nil),             // 63: proofline.v1.ListToolsRequest
-	(*ListToolsResponse)(nil),            // 64: proofline.v1.ListToolsResponse
-	(*ToolSummary)(nil),                  // 65: proofline.v1.ToolSummary
-	(*GetCollectorHeadRequest)(nil),      // 66: proofline.v1.GetCollectorHeadRequest
-	(*GetCollectorHeadResponse)(nil),     // 67: proofline.v1.GetCollectorHeadResponse
-	(*FindEventsRequest)(nil),            // 68: proofline.v1.FindEventsRequest
-	(*EventName)(nil),                    // 69: proofline.v1.EventName
-	(*FindEventsResponse)(nil),           // 70: proofline.v1.FindEventsResponse
-	(*GetSessionBindingRequest)(nil),     // 71: proofline.v1.GetSessionBindingRequest
-	(*GetSessionBindingResponse)(nil),    // 72: proofline.v1.GetSessionBindingResponse
-	(*ListErasuresRequest)(nil),          // 73: proofline.v1.ListErasuresRequest
-	(*ListErasuresResponse)(nil),         // 74: proofline.v1.ListErasuresResponse
-	(*ErasureSummary)(nil),               // 75: proofline.v1.ErasureSummary
-	(*GetCheckpointRequest)(nil),         // 76: proofline.v1.GetCheckpointRequest
-	(*GetCheckpointResponse)(nil),        // 77: proofline.v1.GetCheckpointResponse
-	(*FormerCheckpoint)(nil),             // 78: proofline.v1.FormerCheckpoint
-	(*WatchCheckpointsRequest)(nil),      // 79: proofline.v1.WatchCheckpointsRequest
-	(*GetEntryRequest)(nil),              // 80: proofline.v1.GetEntryRequest
-	(*GetEntryResponse)(nil),             // 81: proofline.v1.GetEntryResponse
-	(*ReadEntriesRequest)(nil),           // 82: proofline.v1.ReadEntriesRequest
-	(*ReadEntriesResponse)(nil),          // 83: proofline.v1.ReadEntriesResponse
-	(*ListSessionsRequest)(nil),          // 84: proofline.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),         // 85: proofline.v1.ListSessionsResponse
-	(*SessionSummary)(nil),               // 86: proofline.v1.SessionSummary
-	(*ListSessionRequest)(nil),           // 87: proofline.v1.ListSessionRequest
-	(*ListSessionResponse)(nil),          // 88: proofline.v1.ListSessionResponse
-	(*GetInclusionProofRequest)(nil),     // 89: proofline.v1.GetInclusionProofRequest
-	(*GetInclusionProofResponse)(nil),    // 90: proofline.v1.GetInclusionProofResponse
-	(*ProveOwnEntryRequest)(nil),         // 91: proofline.v1.ProveOwnEntryRequest
-	(*ProveOwnEntryResponse)(nil),        // 92: proofline.v1.ProveOwnEntryResponse
-	(*GetReceiptRequest)(nil),            // 93: proofline.v1.GetReceiptRequest
-	(*GetReceiptResponse)(nil),           // 94: proofline.v1.GetReceiptResponse
-	(*GetConsistencyProofRequest)(nil),   // 95: proofline.v1.GetConsistencyProofRequest
-	(*GetConsistencyProofResponse)(nil),  // 96: proofline.v1.GetConsistencyProofResponse
-	(*GetSessionProofRequest)(nil),       // 97: proofline.v1.GetSessionProofRequest
-	(*GetSessionProofResponse)(nil),      // 98: proofline.v1.GetSessionProofResponse
-	(*TraceLineageRequest)(nil),          // 99: proofline.v1.TraceLineageRequest
-	(*GetRegistrationsRequest)(nil),      // 100: proofline.v1.GetRegistrationsRequest
-	(*GetRegistrationsResponse)(nil),     // 101: proofline.v1.GetRegistrationsResponse
-	(*SubmitCommandRequest)(nil),         // 102: proofline.v1.SubmitCommandRequest
-	(*SubmitCommandResponse)(nil),        // 103: proofline.v1.SubmitCommandResponse
-	(*ListAgentsRequest)(nil),            // 104: proofline.v1.ListAgentsRequest
-	(*ListAgentsResponse)(nil),           // 105: proofline.v1.ListAgentsResponse
-	(*AgentSummary)(nil),                 // 106: proofline.v1.AgentSummary
-	(*ListCollectorsRequest)(nil),        // 107: proofline.v1.ListCollectorsRequest
-	(*ListCollectorsResponse)(nil),       // 108: proofline.v1.ListCollectorsResponse
-	(*CollectorSummary)(nil),             // 109: proofline.v1.CollectorSummary
-	(*ListOperatorsRequest)(nil),         // 110: proofline.v1.ListOperatorsRequest
-	(*ListOperatorsResponse)(nil),        // 111: proofline.v1.ListOperatorsResponse
-	(*OperatorSummary)(nil),              // 112: proofline.v1.OperatorSummary
-	(*ListGrantsRequest)(nil),            // 113: proofline.v1.ListGrantsRequest
-	(*ListGrantsResponse)(nil),           // 114: proofline.v1.ListGrantsResponse
-	(*ClusterStatusRequest)(nil),         // 115: proofline.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),        // 116: proofline.v1.ClusterStatusResponse
-	(*ClientStatus)(nil),                 // 117: proofline.v1.ClientStatus
-	(*Redundancy)(nil),                   // 118: proofline.v1.Redundancy
-	(*EndedLogCopies)(nil),               // 119: proofline.v1.EndedLogCopies
-	(*LogServer)(nil),                    // 120: proofline.v1.LogServer
-	(*NodeStatus)(nil),                   // 121: proofline.v1.NodeStatus
-	(*BackupRecord)(nil),                 // 122: proofline.v1.BackupRecord
-	(*HealthProblem)(nil),                // 123: proofline.v1.HealthProblem
-	(*Divergence)(nil),                   // 124: proofline.v1.Divergence
-	(*EndingCertificate)(nil),            // 125: proofline.v1.EndingCertificate
-	(*Unreached)(nil),                    // 126: proofline.v1.Unreached
-	(*PayloadProgress)(nil),              // 127: proofline.v1.PayloadProgress
-	(*PayloadReached)(nil),               // 128: proofline.v1.PayloadReached
-	(*ChangeMembershipRequest)(nil),      // 129: proofline.v1.ChangeMembershipRequest
-	(*Member)(nil),                       // 130: proofline.v1.Member
-	(*ChangeMembershipResponse)(nil),     // 131: proofline.v1.ChangeMembershipResponse
-	(*PutCertificatesRequest)(nil),       // 132: proofline.v1.PutCertificatesRequest
-	(*PutCertificatesResponse)(nil),      // 133: proofline.v1.PutCertificatesResponse
-	(*GetCertificatesRequest)(nil),       // 134: proofline.v1.GetCertificatesRequest
-	(*GetCertificatesResponse)(nil),      // 135: proofline.v1.GetCertificatesResponse
-	(*Certificate)(nil),                  // 136: proofline.v1.Certificate
-	(*ListContainmentsRequest)(nil),      // 137: proofline.v1.ListContainmentsRequest
-	(*ListContainmentsResponse)(nil),     // 138: proofline.v1.ListContainmentsResponse
-	(*ContainmentSummary)(nil),           // 139: proofline.v1.ContainmentSummary
-	(*GetContainmentStatusRequest)(nil),  // 140: proofline.v1.GetContainmentStatusRequest
-	(*GetContainmentStatusResponse)(nil), // 141: proofline.v1.GetContainmentStatusResponse
-	(*ContainmentStatus)(nil),            // 142: proofline.v1.ContainmentStatus
-	(*CoveringContainment)(nil),          // 143: proofline.v1.CoveringContainment
-	(*WatchContainmentRequest)(nil),      // 144: proofline.v1.WatchContainmentRequest
-	(*WatchContainmentResponse)(nil),     // 145: proofline.v1.WatchContainmentResponse
-	(*ListOutletsRequest)(nil),           // 146: proofline.v1.ListOutletsRequest
-	(*ListOutletsResponse)(nil),          // 147: proofline.v1.ListOutletsResponse
-	(*OutletStatus)(nil),                 // 148: proofline.v1.OutletStatus
-	(*OutletReadiness)(nil),              // 149: proofline.v1.OutletReadiness
-	(*ListDeliveriesRequest)(nil),        // 150: proofline.v1.ListDeliveriesRequest
-	(*ListDeliveriesResponse)(nil),       // 151: proofline.v1.ListDeliveriesResponse
-	(*RecordedDelivery)(nil),             // 152: proofline.v1.RecordedDelivery
-	(*PendingDelivery)(nil),              // 153: proofline.v1.PendingDelivery
-	(*AfterContainmentRequest)(nil),      // 154: proofline.v1.AfterContainmentRequest
-	(*AfterContainmentResponse)(nil),     // 155: proofline.v1.AfterContainmentResponse
-	(*AfterEntry)(nil),                   // 156: proofline.v1.AfterEntry
-	(*DeniedAction)(nil),                 // 157: proofline.v1.DeniedAction
-	(*GetCallRequest)(nil),               // 158: proofline.v1.GetCallRequest
-	(*GetCallResponse)(nil),              // 159: proofline.v1.GetCallResponse
-	(*LoggedCall)(nil),                   // 160: proofline.v1.LoggedCall
-	(*NodeKey)(nil),                      // 161: proofline.v1.NodeKey
-	(*Predecessor)(nil),                  // 162: proofline.v1.Predecessor
-	(*ProvenEntry)(nil),                  // 163: proofline.v1.ProvenEntry
-	(AccessKind)(0),                      // 164: proofline.v1.AccessKind
-	(*RoleGrant)(nil),                    // 165: proofline.v1.RoleGrant
-	(*InheritedRow)(nil),                 // 166: proofline.v1.InheritedRow
-	(*BatchStatement)(nil),               // 167: proofline.v1.BatchStatement
-	(*IndexedEntry)(nil),                 // 168: proofline.v1.IndexedEntry
-	(*SignedOpenLane)(nil),               // 169: proofline.v1.SignedOpenLane
-	(*Batch)(nil),                        // 170: proofline.v1.Batch
-	(Verdict)(0),                         // 171: proofline.v1.Verdict
-	(RejectionReason)(0),                 // 172: proofline.v1.RejectionReason
-	(*Finding)(nil),                      // 173: proofline.v1.Finding
-	(*TokenGrant)(nil),                   // 174: proofline.v1.TokenGrant
-	(TokenRefusal)(0),                    // 175: proofline.v1.TokenRefusal
-	(*RegisterTokenKey)(nil),             // 176: proofline.v1.RegisterTokenKey
-	(*RuleBundle)(nil),                   // 177: proofline.v1.RuleBundle
-	(*Principal)(nil),                    // 178: proofline.v1.Principal
-	(*ActionIntent)(nil),                 // 179: proofline.v1.ActionIntent
-	(*Commitment)(nil),                   // 180: proofline.v1.Commitment
-	(*Provenance)(nil),                   // 181: proofline.v1.Provenance
-	(Severity)(0),                        // 182: proofline.v1.Severity
-	(IncidentCause)(0),                   // 183: proofline.v1.IncidentCause
-	(IncidentStage)(0),                   // 184: proofline.v1.IncidentStage
-	(*Target)(nil),                       // 185: proofline.v1.Target
-	(*DeclarePurpose)(nil),               // 186: proofline.v1.DeclarePurpose
-	(*RegisterServer)(nil),               // 187: proofline.v1.RegisterServer
-	(*RegisterCollector)(nil),            // 188: proofline.v1.RegisterCollector
-	(Vantage)(0),                         // 189: proofline.v1.Vantage
-	(*SessionMember)(nil),                // 190: proofline.v1.SessionMember
-	(*SessionProof)(nil),                 // 191: proofline.v1.SessionProof
-	(*LineageQuestion)(nil),              // 192: proofline.v1.LineageQuestion
-	(*SignedCommand)(nil),                // 193: proofline.v1.SignedCommand
-	(AgentState)(0),                      // 194: proofline.v1.AgentState
-	(*Deployment)(nil),                   // 195: proofline.v1.Deployment
-	(*OperatorKey)(nil),                  // 196: proofline.v1.OperatorKey
-	(*RegisterPasskey)(nil),              // 197: proofline.v1.RegisterPasskey
-	(Role)(0),                            // 198: proofline.v1.Role
-	(ContainmentAction)(0),               // 199: proofline.v1.ContainmentAction
-	(*IdentityInUse)(nil),                // 200: proofline.v1.IdentityInUse
-	(*Containment)(nil),                  // 201: proofline.v1.Containment
-	(*Outlet)(nil),                       // 202: proofline.v1.Outlet
-	(OutletState)(0),                     // 203: proofline.v1.OutletState
-	(*OutletDelivery)(nil),               // 204: proofline.v1.OutletDelivery
-	(*Signal)(nil),                       // 205: proofline.v1.Signal
-	(*ReadTenantRecordRequest)(nil),      // 206: proofline.v1.ReadTenantRecordRequest
-	(*ListAttestationsRequest)(nil),      // 207: proofline.v1.ListAttestationsRequest
-	(*LineagePage)(nil),                  // 208: proofline.v1.LineagePage
-	(*TenantRecordPage)(nil),             // 209: proofline.v1.TenantRecordPage
-	(*ListAttestationsResponse)(nil),     // 210: proofline.v1.ListAttestationsResponse
+	(*LiveToken)(nil),                    // 47: proofline.v1.LiveToken
+	(*UnresolvedIntent)(nil),             // 48: proofline.v1.UnresolvedIntent
+	(*ListIncidentsRequest)(nil),         // 49: proofline.v1.ListIncidentsRequest
+	(*ListIncidentsResponse)(nil),        // 50: proofline.v1.ListIncidentsResponse
+	(*IncidentSummary)(nil),              // 51: proofline.v1.IncidentSummary
+	(*IncidentStep)(nil),                 // 52: proofline.v1.IncidentStep
+	(*ListPseudonymKeysRequest)(nil),     // 53: proofline.v1.ListPseudonymKeysRequest
+	(*PseudonymKeyList)(nil),             // 54: proofline.v1.PseudonymKeyList
+	(*ListedKey)(nil),                    // 55: proofline.v1.ListedKey
+	(*ListHoldsRequest)(nil),             // 56: proofline.v1.ListHoldsRequest
+	(*ListHoldsResponse)(nil),            // 57: proofline.v1.ListHoldsResponse
+	(*HoldSummary)(nil),                  // 58: proofline.v1.HoldSummary
+	(*ListPurposesRequest)(nil),          // 59: proofline.v1.ListPurposesRequest
+	(*ListPurposesResponse)(nil),         // 60: proofline.v1.ListPurposesResponse
+	(*ListServersRequest)(nil),           // 61: proofline.v1.ListServersRequest
+	(*ListServersResponse)(nil),          // 62: proofline.v1.ListServersResponse
+	(*ServerSummary)(nil),                // 63: proofline.v1.ServerSummary
+	(*ListToolsRequest)(nil),             // 64: proofline.v1.ListToolsRequest
+	(*ListToolsResponse)(nil),            // 65: proofline.v1.ListToolsResponse
+	(*ToolSummary)(nil),                  // 66: proofline.v1.ToolSummary
+	(*GetCollectorHeadRequest)(nil),      // 67: proofline.v1.GetCollectorHeadRequest
+	(*GetCollectorHeadResponse)(nil),     // 68: proofline.v1.GetCollectorHeadResponse
+	(*FindEventsRequest)(nil),            // 69: proofline.v1.FindEventsRequest
+	(*EventName)(nil),                    // 70: proofline.v1.EventName
+	(*FindEventsResponse)(nil),           // 71: proofline.v1.FindEventsResponse
+	(*GetSessionBindingRequest)(nil),     // 72: proofline.v1.GetSessionBindingRequest
+	(*GetSessionBindingResponse)(nil),    // 73: proofline.v1.GetSessionBindingResponse
+	(*ListErasuresRequest)(nil),          // 74: proofline.v1.ListErasuresRequest
+	(*ListErasuresResponse)(nil),         // 75: proofline.v1.ListErasuresResponse
+	(*ErasureSummary)(nil),               // 76: proofline.v1.ErasureSummary
+	(*GetCheckpointRequest)(nil),         // 77: proofline.v1.GetCheckpointRequest
+	(*GetCheckpointResponse)(nil),        // 78: proofline.v1.GetCheckpointResponse
+	(*FormerCheckpoint)(nil),             // 79: proofline.v1.FormerCheckpoint
+	(*WatchCheckpointsRequest)(nil),      // 80: proofline.v1.WatchCheckpointsRequest
+	(*GetEntryRequest)(nil),              // 81: proofline.v1.GetEntryRequest
+	(*GetEntryResponse)(nil),             // 82: proofline.v1.GetEntryResponse
+	(*ReadEntriesRequest)(nil),           // 83: proofline.v1.ReadEntriesRequest
+	(*ReadEntriesResponse)(nil),          // 84: proofline.v1.ReadEntriesResponse
+	(*ListSessionsRequest)(nil),          // 85: proofline.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),         // 86: proofline.v1.ListSessionsResponse
+	(*SessionSummary)(nil),               // 87: proofline.v1.SessionSummary
+	(*ListSessionRequest)(nil),           // 88: proofline.v1.ListSessionRequest
+	(*ListSessionResponse)(nil),          // 89: proofline.v1.ListSessionResponse
+	(*GetInclusionProofRequest)(nil),     // 90: proofline.v1.GetInclusionProofRequest
+	(*GetInclusionProofResponse)(nil),    // 91: proofline.v1.GetInclusionProofResponse
+	(*ProveOwnEntryRequest)(nil),         // 92: proofline.v1.ProveOwnEntryRequest
+	(*ProveOwnEntryResponse)(nil),        // 93: proofline.v1.ProveOwnEntryResponse
+	(*GetReceiptRequest)(nil),            // 94: proofline.v1.GetReceiptRequest
+	(*GetReceiptResponse)(nil),           // 95: proofline.v1.GetReceiptResponse
+	(*GetConsistencyProofRequest)(nil),   // 96: proofline.v1.GetConsistencyProofRequest
+	(*GetConsistencyProofResponse)(nil),  // 97: proofline.v1.GetConsistencyProofResponse
+	(*GetSessionProofRequest)(nil),       // 98: proofline.v1.GetSessionProofRequest
+	(*GetSessionProofResponse)(nil),      // 99: proofline.v1.GetSessionProofResponse
+	(*TraceLineageRequest)(nil),          // 100: proofline.v1.TraceLineageRequest
+	(*GetRegistrationsRequest)(nil),      // 101: proofline.v1.GetRegistrationsRequest
+	(*GetRegistrationsResponse)(nil),     // 102: proofline.v1.GetRegistrationsResponse
+	(*SubmitCommandRequest)(nil),         // 103: proofline.v1.SubmitCommandRequest
+	(*SubmitCommandResponse)(nil),        // 104: proofline.v1.SubmitCommandResponse
+	(*ListAgentsRequest)(nil),            // 105: proofline.v1.ListAgentsRequest
+	(*ListAgentsResponse)(nil),           // 106: proofline.v1.ListAgentsResponse
+	(*AgentSummary)(nil),                 // 107: proofline.v1.AgentSummary
+	(*ListCollectorsRequest)(nil),        // 108: proofline.v1.ListCollectorsRequest
+	(*ListCollectorsResponse)(nil),       // 109: proofline.v1.ListCollectorsResponse
+	(*CollectorSummary)(nil),             // 110: proofline.v1.CollectorSummary
+	(*ListOperatorsRequest)(nil),         // 111: proofline.v1.ListOperatorsRequest
+	(*ListOperatorsResponse)(nil),        // 112: proofline.v1.ListOperatorsResponse
+	(*OperatorSummary)(nil),              // 113: proofline.v1.OperatorSummary
+	(*ListGrantsRequest)(nil),            // 114: proofline.v1.ListGrantsRequest
+	(*ListGrantsResponse)(nil),           // 115: proofline.v1.ListGrantsResponse
+	(*ClusterStatusRequest)(nil),         // 116: proofline.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),        // 117: proofline.v1.ClusterStatusResponse
+	(*ClientStatus)(nil),                 // 118: proofline.v1.ClientStatus
+	(*Redundancy)(nil),                   // 119: proofline.v1.Redundancy
+	(*EndedLogCopies)(nil),               // 120: proofline.v1.EndedLogCopies
+	(*LogServer)(nil),                    // 121: proofline.v1.LogServer
+	(*NodeStatus)(nil),                   // 122: proofline.v1.NodeStatus
+	(*BackupRecord)(nil),                 // 123: proofline.v1.BackupRecord
+	(*HealthProblem)(nil),                // 124: proofline.v1.HealthProblem
+	(*Divergence)(nil),                   // 125: proofline.v1.Divergence
+	(*EndingCertificate)(nil),            // 126: proofline.v1.EndingCertificate
+	(*Unreached)(nil),                    // 127: proofline.v1.Unreached
+	(*PayloadProgress)(nil),              // 128: proofline.v1.PayloadProgress
+	(*PayloadReached)(nil),               // 129: proofline.v1.PayloadReached
+	(*ChangeMembershipRequest)(nil),      // 130: proofline.v1.ChangeMembershipRequest
+	(*Member)(nil),                       // 131: proofline.v1.Member
+	(*ChangeMembershipResponse)(nil),     // 132: proofline.v1.ChangeMembershipResponse
+	(*PutCertificatesRequest)(nil),       // 133: proofline.v1.PutCertificatesRequest
+	(*PutCertificatesResponse)(nil),      // 134: proofline.v1.PutCertificatesResponse
+	(*GetCertificatesRequest)(nil),       // 135: proofline.v1.GetCertificatesRequest
+	(*GetCertificatesResponse)(nil),      // 136: proofline.v1.GetCertificatesResponse
+	(*Certificate)(nil),                  // 137: proofline.v1.Certificate
+	(*ListContainmentsRequest)(nil),      // 138: proofline.v1.ListContainmentsRequest
+	(*ListContainmentsResponse)(nil),     // 139: proofline.v1.ListContainmentsResponse
+	(*ContainmentSummary)(nil),           // 140: proofline.v1.ContainmentSummary
+	(*GetContainmentStatusRequest)(nil),  // 141: proofline.v1.GetContainmentStatusRequest
+	(*GetContainmentStatusResponse)(nil), // 142: proofline.v1.GetContainmentStatusResponse
+	(*ContainmentStatus)(nil),            // 143: proofline.v1.ContainmentStatus
+	(*CoveringContainment)(nil),          // 144: proofline.v1.CoveringContainment
+	(*WatchContainmentRequest)(nil),      // 145: proofline.v1.WatchContainmentRequest
+	(*WatchContainmentResponse)(nil),     // 146: proofline.v1.WatchContainmentResponse
+	(*ListOutletsRequest)(nil),           // 147: proofline.v1.ListOutletsRequest
+	(*ListOutletsResponse)(nil),          // 148: proofline.v1.ListOutletsResponse
+	(*OutletStatus)(nil),                 // 149: proofline.v1.OutletStatus
+	(*OutletReadiness)(nil),              // 150: proofline.v1.OutletReadiness
+	(*ListDeliveriesRequest)(nil),        // 151: proofline.v1.ListDeliveriesRequest
+	(*ListDeliveriesResponse)(nil),       // 152: proofline.v1.ListDeliveriesResponse
+	(*RecordedDelivery)(nil),             // 153: proofline.v1.RecordedDelivery
+	(*PendingDelivery)(nil),              // 154: proofline.v1.PendingDelivery
+	(*AfterContainmentRequest)(nil),      // 155: proofline.v1.AfterContainmentRequest
+	(*AfterContainmentResponse)(nil),     // 156: proofline.v1.AfterContainmentResponse
+	(*AfterEntry)(nil),                   // 157: proofline.v1.AfterEntry
+	(*DeniedAction)(nil),                 // 158: proofline.v1.DeniedAction
+	(*GetCallRequest)(nil),               // 159: proofline.v1.GetCallRequest
+	(*GetCallResponse)(nil),              // 160: proofline.v1.GetCallResponse
+	(*LoggedCall)(nil),                   // 161: proofline.v1.LoggedCall
+	(*NodeKey)(nil),                      // 162: proofline.v1.NodeKey
+	(*Predecessor)(nil),                  // 163: proofline.v1.Predecessor
+	(*ProvenEntry)(nil),                  // 164: proofline.v1.ProvenEntry
+	(AccessKind)(0),                      // 165: proofline.v1.AccessKind
+	(*RoleGrant)(nil),                    // 166: proofline.v1.RoleGrant
+	(*InheritedRow)(nil),                 // 167: proofline.v1.InheritedRow
+	(*BatchStatement)(nil),               // 168: proofline.v1.BatchStatement
+	(*IndexedEntry)(nil),                 // 169: proofline.v1.IndexedEntry
+	(*SignedOpenLane)(nil),               // 170: proofline.v1.SignedOpenLane
+	(*Batch)(nil),                        // 171: proofline.v1.Batch
+	(Verdict)(0),                         // 172: proofline.v1.Verdict
+	(RejectionReason)(0),                 // 173: proofline.v1.RejectionReason
+	(*Finding)(nil),                      // 174: proofline.v1.Finding
+	(*TokenGrant)(nil),                   // 175: proofline.v1.TokenGrant
+	(TokenRefusal)(0),                    // 176: proofline.v1.TokenRefusal
+	(*RegisterTokenKey)(nil),             // 177: proofline.v1.RegisterTokenKey
+	(*RuleBundle)(nil),                   // 178: proofline.v1.RuleBundle
+	(*Principal)(nil),                    // 179: proofline.v1.Principal
+	(*ActionIntent)(nil),                 // 180: proofline.v1.ActionIntent
+	(*Commitment)(nil),                   // 181: proofline.v1.Commitment
+	(*Provenance)(nil),                   // 182: proofline.v1.Provenance
+	(Severity)(0),                        // 183: proofline.v1.Severity
+	(IncidentCause)(0),                   // 184: proofline.v1.IncidentCause
+	(IncidentStage)(0),                   // 185: proofline.v1.IncidentStage
+	(*Target)(nil),                       // 186: proofline.v1.Target
+	(*DeclarePurpose)(nil),               // 187: proofline.v1.DeclarePurpose
+	(*RegisterServer)(nil),               // 188: proofline.v1.RegisterServer
+	(*RegisterCollector)(nil),            // 189: proofline.v1.RegisterCollector
+	(Vantage)(0),                         // 190: proofline.v1.Vantage
+	(*SessionMember)(nil),                // 191: proofline.v1.SessionMember
+	(*SessionProof)(nil),                 // 192: proofline.v1.SessionProof
+	(*LineageQuestion)(nil),              // 193: proofline.v1.LineageQuestion
+	(*SignedCommand)(nil),                // 194: proofline.v1.SignedCommand
+	(AgentState)(0),                      // 195: proofline.v1.AgentState
+	(*Deployment)(nil),                   // 196: proofline.v1.Deployment
+	(*OperatorKey)(nil),                  // 197: proofline.v1.OperatorKey
+	(*RegisterPasskey)(nil),              // 198: proofline.v1.RegisterPasskey
+	(Role)(0),                            // 199: proofline.v1.Role
+	(ContainmentAction)(0),               // 200: proofline.v1.ContainmentAction
+	(*IdentityInUse)(nil),                // 201: proofline.v1.IdentityInUse
+	(*Containment)(nil),                  // 202: proofline.v1.Containment
+	(*Outlet)(nil),                       // 203: proofline.v1.Outlet
+	(OutletState)(0),                     // 204: proofline.v1.OutletState
+	(*OutletDelivery)(nil),               // 205: proofline.v1.OutletDelivery
+	(*Signal)(nil),                       // 206: proofline.v1.Signal
+	(*ReadTenantRecordRequest)(nil),      // 207: proofline.v1.ReadTenantRecordRequest
+	(*ListAttestationsRequest)(nil),      // 208: proofline.v1.ListAttestationsRequest
+	(*LineagePage)(nil),                  // 209: proofline.v1.LineagePage
+	(*TenantRecordPage)(nil),             // 210: proofline.v1.TenantRecordPage
+	(*ListAttestationsResponse)(nil),     // 211: proofline.v1.ListAttestationsResponse
 }
 var file_proofline_v1_api_proto_depIdxs = []int32{
 	7,   // 0: proofline.v1.ListLogsResponse.logs:type_name -> proofline.v1.LogSummary
-	161, // 1: proofline.v1.LogSummary.nodes:type_name -> proofline.v1.NodeKey
-	162, // 2: proofline.v1.LogSummary.end:type_name -> proofline.v1.Predecessor
-	163, // 3: proofline.v1.LogSummary.last:type_name -> proofline.v1.ProvenEntry
+	162, // 1: proofline.v1.LogSummary.nodes:type_name -> proofline.v1.NodeKey
+	163, // 2: proofline.v1.LogSummary.end:type_name -> proofline.v1.Predecessor
+	164, // 3: proofline.v1.LogSummary.last:type_name -> proofline.v1.ProvenEntry
 	10,  // 4: proofline.v1.PrepareSuccessorResponse.voters:type_name -> proofline.v1.Readiness
 	10,  // 5: proofline.v1.PrepareSuccessorResponse.witnesses:type_name -> proofline.v1.Readiness
-	164, // 6: proofline.v1.AdmitReaderRequest.kind:type_name -> proofline.v1.AccessKind
-	165, // 7: proofline.v1.AdmitReaderResponse.grants:type_name -> proofline.v1.RoleGrant
-	166, // 8: proofline.v1.ProveRowsResponse.rows:type_name -> proofline.v1.InheritedRow
-	167, // 9: proofline.v1.SignaturesPage.statements:type_name -> proofline.v1.BatchStatement
-	168, // 10: proofline.v1.SignaturesPage.facts:type_name -> proofline.v1.IndexedEntry
-	78,  // 11: proofline.v1.BackupHead.former:type_name -> proofline.v1.FormerCheckpoint
-	168, // 12: proofline.v1.BackupHead.registrations:type_name -> proofline.v1.IndexedEntry
-	169, // 13: proofline.v1.OpenLaneRequest.open:type_name -> proofline.v1.SignedOpenLane
+	165, // 6: proofline.v1.AdmitReaderRequest.kind:type_name -> proofline.v1.AccessKind
+	166, // 7: proofline.v1.AdmitReaderResponse.grants:type_name -> proofline.v1.RoleGrant
+	167, // 8: proofline.v1.ProveRowsResponse.rows:type_name -> proofline.v1.InheritedRow
+	168, // 9: proofline.v1.SignaturesPage.statements:type_name -> proofline.v1.BatchStatement
+	169, // 10: proofline.v1.SignaturesPage.facts:type_name -> proofline.v1.IndexedEntry
+	79,  // 11: proofline.v1.BackupHead.former:type_name -> proofline.v1.FormerCheckpoint
+	169, // 12: proofline.v1.BackupHead.registrations:type_name -> proofline.v1.IndexedEntry
+	170, // 13: proofline.v1.OpenLaneRequest.open:type_name -> proofline.v1.SignedOpenLane
 	22,  // 14: proofline.v1.OpenLaneResponse.last:type_name -> proofline.v1.LaneHead
-	170, // 15: proofline.v1.AppendRequest.batch:type_name -> proofline.v1.Batch
+	171, // 15: proofline.v1.AppendRequest.batch:type_name -> proofline.v1.Batch
 	25,  // 16: proofline.v1.AppendResponse.events:type_name -> proofline.v1.EventReceipt
-	171, // 17: proofline.v1.EventReceipt.verdict:type_name -> proofline.v1.Verdict
-	172, // 18: proofline.v1.EventReceipt.rejection:type_name -> proofline.v1.RejectionReason
-	173, // 19: proofline.v1.EventReceipt.findings:type_name -> proofline.v1.Finding
-	174, // 20: proofline.v1.EventReceipt.token:type_name -> proofline.v1.TokenGrant
-	170, // 21: proofline.v1.ProposeRequest.batch:type_name -> proofline.v1.Batch
-	171, // 22: proofline.v1.ProposeResponse.verdict:type_name -> proofline.v1.Verdict
-	172, // 23: proofline.v1.ProposeResponse.rejection:type_name -> proofline.v1.RejectionReason
-	173, // 24: proofline.v1.ProposeResponse.findings:type_name -> proofline.v1.Finding
-	174, // 25: proofline.v1.ProposeResponse.token:type_name -> proofline.v1.TokenGrant
-	175, // 26: proofline.v1.CheckTokenResponse.refusal:type_name -> proofline.v1.TokenRefusal
+	172, // 17: proofline.v1.EventReceipt.verdict:type_name -> proofline.v1.Verdict
+	173, // 18: proofline.v1.EventReceipt.rejection:type_name -> proofline.v1.RejectionReason
+	174, // 19: proofline.v1.EventReceipt.findings:type_name -> proofline.v1.Finding
+	175, // 20: proofline.v1.EventReceipt.token:type_name -> proofline.v1.TokenGrant
+	171, // 21: proofline.v1.ProposeRequest.batch:type_name -> proofline.v1.Batch
+	172, // 22: proofline.v1.ProposeResponse.verdict:type_name -> proofline.v1.Verdict
+	173, // 23: proofline.v1.ProposeResponse.rejection:type_name -> proofline.v1.RejectionReason
+	174, // 24: proofline.v1.ProposeResponse.findings:type_name -> proofline.v1.Finding
+	175, // 25: proofline.v1.ProposeResponse.token:type_name -> proofline.v1.TokenGrant
+	176, // 26: proofline.v1.CheckTokenResponse.refusal:type_name -> proofline.v1.TokenRefusal
 	32,  // 27: proofline.v1.ListTokenKeysResponse.keys:type_name -> proofline.v1.RegisteredTokenKey
-	176, // 28: proofline.v1.RegisteredTokenKey.registration:type_name -> proofline.v1.RegisterTokenKey
+	177, // 28: proofline.v1.RegisteredTokenKey.registration:type_name -> proofline.v1.RegisterTokenKey
 	0,   // 29: proofline.v1.AwaitApprovalsResponse.states:type_name -> proofline.v1.ApprovalState
 	40,  // 30: proofline.v1.GetRulesResponse.rule_set:type_name -> proofline.v1.RuleSetSummary
 	40,  // 31: proofline.v1.GetRulesResponse.activations:type_name -> proofline.v1.RuleSetSummary
-	177, // 32: proofline.v1.GetRulesResponse.bundle:type_name -> proofline.v1.RuleBundle
+	178, // 32: proofline.v1.GetRulesResponse.bundle:type_name -> proofline.v1.RuleBundle
 	39,  // 33: proofline.v1.GetRulesResponse.exceptions:type_name -> proofline.v1.TenantExceptions
 	43,  // 34: proofline.v1.ListApprovalsResponse.approvals:type_name -> proofline.v1.Approval
-	178, // 35: proofline.v1.Approval.requester:type_name -> proofline.v1.Principal
-	171, // 36: proofline.v1.Approval.verdict:type_name -> proofline.v1.Verdict
-	179, // 37: proofline.v1.Approval.intent:type_name -> proofline.v1.ActionIntent
-	180, // 38: proofline.v1.Approval.payloads:type_name -> proofline.v1.Commitment
-	181, // 39: proofline.v1.Approval.provenance:type_name -> proofline.v1.Provenance
+	179, // 35: proofline.v1.Approval.requester:type_name -> proofline.v1.Principal
+	172, // 36: proofline.v1.Approval.verdict:type_name -> proofline.v1.Verdict
+	180, // 37: proofline.v1.Approval.intent:type_name -> proofline.v1.ActionIntent
+	181, // 38: proofline.v1.Approval.payloads:type_name -> proofline.v1.Commitment
+	182, // 39: proofline.v1.Approval.provenance:type_name -> proofline.v1.Provenance
 	44,  // 40: proofline.v1.Approval.resolution:type_name -> proofline.v1.OperatorDecision
 	44,  // 41: proofline.v1.Approval.withdrawal:type_name -> proofline.v1.OperatorDecision
-	47,  // 42: proofline.v1.ListUnresolvedResponse.intents:type_name -> proofline.v1.UnresolvedIntent
-	50,  // 43: proofline.v1.ListIncidentsResponse.incidents:type_name -> proofline.v1.IncidentSummary
-	182, // 44: proofline.v1.IncidentSummary.severity:type_name -> proofline.v1.Severity
-	51,  // 45: proofline.v1.IncidentSummary.steps:type_name -> proofline.v1.IncidentStep
-	183, // 46: proofline.v1.IncidentSummary.cause:type_name -> proofline.v1.IncidentCause
-	184, // 47: proofline.v1.IncidentSummary.next:type_name -> proofline.v1.IncidentStage
-	184, // 48: proofline.v1.IncidentStep.stage:type_name -> proofline.v1.IncidentStage
-	54,  // 49: proofline.v1.PseudonymKeyList.keys:type_name -> proofline.v1.ListedKey
-	57,  // 50: proofline.v1.ListHoldsResponse.holds:type_name -> proofline.v1.HoldSummary
-	185, // 51: proofline.v1.HoldSummary.target:type_name -> proofline.v1.Target
-	186, // 52: proofline.v1.ListPurposesResponse.purposes:type_name -> proofline.v1.DeclarePurpose
-	62,  // 53: proofline.v1.ListServersResponse.servers:type_name -> proofline.v1.ServerSummary
-	187, // 54: proofline.v1.ServerSummary.registration:type_name -> proofline.v1.RegisterServer
-	65,  // 55: proofline.v1.ListToolsResponse.tools:type_name -> proofline.v1.ToolSummary
-	22,  // 56: proofline.v1.GetCollectorHeadResponse.last:type_name -> proofline.v1.LaneHead
-	188, // 57: proofline.v1.GetCollectorHeadResponse.registration:type_name -> proofline.v1.RegisterCollector
-	53,  // 58: proofline.v1.GetCollectorHeadResponse.pseudonym_keys:type_name -> proofline.v1.PseudonymKeyList
-	69,  // 59: proofline.v1.FindEventsRequest.events:type_name -> proofline.v1.EventName
-	189, // 60: proofline.v1.GetSessionBindingRequest.vantage:type_name -> proofline.v1.Vantage
-	178, // 61: proofline.v1.GetSessionBindingResponse.initiator:type_name -> proofline.v1.Principal
-	75,  // 62: proofline.v1.ListErasuresResponse.erasures:type_name -> proofline.v1.ErasureSummary
-	78,  // 63: proofline.v1.GetCheckpointResponse.former:type_name -> proofline.v1.FormerCheckpoint
-	86,  // 64: proofline.v1.ListSessionsResponse.sessions:type_name -> proofline.v1.SessionSummary
-	178, // 65: proofline.v1.SessionSummary.initiator:type_name -> proofline.v1.Principal
-	86,  // 66: proofline.v1.ListSessionResponse.session:type_name -> proofline.v1.SessionSummary
-	190, // 67: proofline.v1.ListSessionResponse.members:type_name -> proofline.v1.SessionMember
-	167, // 68: proofline.v1.ListSessionResponse.statements:type_name -> proofline.v1.BatchStatement
-	163, // 69: proofline.v1.ListSessionResponse.last:type_name -> proofline.v1.ProvenEntry
-	163, // 70: proofline.v1.ProveOwnEntryResponse.entry:type_name -> proofline.v1.ProvenEntry
-	191, // 71: proofline.v1.GetSessionProofResponse.proof:type_name -> proofline.v1.SessionProof
-	192, // 72: proofline.v1.TraceLineageRequest.question:type_name -> proofline.v1.LineageQuestion
-	164, // 73: proofline.v1.TraceLineageRequest.kind:type_name -> proofline.v1.AccessKind
-	163, // 74: proofline.v1.GetRegistrationsResponse.registrations:type_name -> proofline.v1.ProvenEntry
-	193, // 75: proofline.v1.SubmitCommandRequest.command:type_name -> proofline.v1.SignedCommand
-	194, // 76: proofline.v1.ListAgentsRequest.state:type_name -> proofline.v1.AgentState
-	106, // 77: proofline.v1.ListAgentsResponse.agents:type_name -> proofline.v1.AgentSummary
-	194, // 78: proofline.v1.AgentSummary.state:type_name -> proofline.v1.AgentState
-	195, // 79: proofline.v1.AgentSummary.deployment:type_name -> proofline.v1.Deployment
-	109, // 80: proofline.v1.ListCollectorsResponse.collectors:type_name -> proofline.v1.CollectorSummary
-	188, // 81: proofline.v1.CollectorSummary.registration:type_name -> proofline.v1.RegisterCollector
-	112, // 82: proofline.v1.ListOperatorsResponse.operators:type_name -> proofline.v1.OperatorSummary
-	196, // 83: proofline.v1.OperatorSummary.operator:type_name -> proofline.v1.OperatorKey
-	197, // 84: proofline.v1.OperatorSummary.passkeys:type_name -> proofline.v1.RegisterPasskey
-	165, // 85: proofline.v1.ListGrantsResponse.grants:type_name -> proofline.v1.RoleGrant
-	121, // 86: proofline.v1.ClusterStatusResponse.nodes:type_name -> proofline.v1.NodeStatus
-	118, // 87: proofline.v1.ClusterStatusResponse.redundancy:type_name -> proofline.v1.Redundancy
-	117, // 88: proofline.v1.ClusterStatusResponse.clients:type_name -> proofline.v1.ClientStatus
-	198, // 89: proofline.v1.ClientStatus.roles:type_name -> proofline.v1.Role
-	119, // 90: proofline.v1.Redundancy.ended_logs:type_name -> proofline.v1.EndedLogCopies
-	1,   // 91: proofline.v1.Redundancy.last_backup_content:type_name -> proofline.v1.BackupContent
-	3,   // 92: proofline.v1.NodeStatus.role:type_name -> proofline.v1.NodeRole
-	127, // 93: proofline.v1.NodeStatus.payloads:type_name -> proofline.v1.PayloadProgress
-	126, // 94: proofline.v1.NodeStatus.unreached:type_name -> proofline.v1.Unreached
-	125, // 95: proofline.v1.NodeStatus.ending:type_name -> proofline.v1.EndingCertificate
-	124, // 96: proofline.v1.NodeStatus.diverged:type_name -> proofline.v1.Divergence
-	123, // 97: proofline.v1.NodeStatus.problems:type_name -> proofline.v1.HealthProblem
-	122, // 98: proofline.v1.NodeStatus.backups:type_name -> proofline.v1.BackupRecord
-	1,   // 99: proofline.v1.NodeStatus.last_backup_content:type_name -> proofline.v1.BackupContent
-	2,   // 100: proofline.v1.HealthProblem.effect:type_name -> proofline.v1.HealthEffect
-	128, // 101: proofline.v1.PayloadProgress.reached:type_name -> proofline.v1.PayloadReached
-	130, // 102: proofline.v1.ChangeMembershipRequest.add:type_name -> proofline.v1.Member
-	136, // 103: proofline.v1.GetCertificatesResponse.certificates:type_name -> proofline.v1.Certificate
-	139, // 104: proofline.v1.ListContainmentsResponse.containments:type_name -> proofline.v1.ContainmentSummary
-	199, // 105: proofline.v1.ContainmentSummary.action:type_name -> proofline.v1.ContainmentAction
-	185, // 106: proofline.v1.ContainmentSummary.targets:type_name -> proofline.v1.Target
-	200, // 107: proofline.v1.ContainmentSummary.in_use:type_name -> proofline.v1.IdentityInUse
-	44,  // 108: proofline.v1.ContainmentSummary.order:type_name -> proofline.v1.OperatorDecision
-	44,  // 109: proofline.v1.ContainmentSummary.release:type_name -> proofline.v1.OperatorDecision
-	185, // 110: proofline.v1.GetContainmentStatusRequest.subjects:type_name -> proofline.v1.Target
-	142, // 111: proofline.v1.GetContainmentStatusResponse.statuses:type_name -> proofline.v1.ContainmentStatus
-	143, // 112: proofline.v1.ContainmentStatus.containments:type_name -> proofline.v1.CoveringContainment
-	199, // 113: proofline.v1.CoveringContainment.action:type_name -> proofline.v1.ContainmentAction
-	201, // 114: proofline.v1.WatchContainmentResponse.containment:type_name -> proofline.v1.Containment
-	148, // 115: proofline.v1.ListOutletsResponse.outlets:type_name -> proofline.v1.OutletStatus
-	202, // 116: proofline.v1.OutletStatus.outlet:type_name -> proofline.v1.Outlet
-	203, // 117: proofline.v1.OutletStatus.state:type_name -> proofline.v1.OutletState
-	204, // 118: proofline.v1.OutletStatus.last:type_name -> proofline.v1.OutletDelivery
-	149, // 119: proofline.v1.OutletStatus.nodes:type_name -> proofline.v1.OutletReadiness
-	152, // 120: proofline.v1.ListDeliveriesResponse.deliveries:type_name -> proofline.v1.RecordedDelivery
-	153, // 121: proofline.v1.ListDeliveriesResponse.pending:type_name -> proofline.v1.PendingDelivery
-	204, // 122: proofline.v1.RecordedDelivery.delivery:type_name -> proofline.v1.OutletDelivery
-	205, // 123: proofline.v1.PendingDelivery.signal:type_name -> proofline.v1.Signal
-	139, // 124: proofline.v1.AfterContainmentResponse.containment:type_name -> proofline.v1.ContainmentSummary
-	156, // 125: proofline.v1.AfterContainmentResponse.entries:type_name -> proofline.v1.AfterEntry
-	157, // 126: proofline.v1.AfterEntry.carried_out:type_name -> proofline.v1.DeniedAction
-	157, // 127: proofline.v1.AfterEntry.ended:type_name -> proofline.v1.DeniedAction
-	189, // 128: proofline.v1.GetCallRequest.vantage:type_name -> proofline.v1.Vantage
-	179, // 129: proofline.v1.GetCallRequest.intent:type_name -> proofline.v1.ActionIntent
-	160, // 130: proofline.v1.GetCallResponse.calls:type_name -> proofline.v1.LoggedCall
-	4,   // 131: proofline.v1.LoggedCall.state:type_name -> proofline.v1.CallState
-	20,  // 132: proofline.v1.Ingest.OpenLane:input_type -> proofline.v1.OpenLaneRequest
-	23,  // 133: proofline.v1.Ingest.Append:input_type -> proofline.v1.AppendRequest
-	26,  // 134: proofline.v1.Ingest.Propose:input_type -> proofline.v1.ProposeRequest
-	33,  // 135: proofline.v1.Ingest.AwaitApprovals:input_type -> proofline.v1.AwaitApprovalsRequest
-	23,  // 136: proofline.v1.Ingest.AppendStream:input_type -> proofline.v1.AppendRequest
-	66,  // 137: proofline.v1.Ingest.GetCollectorHead:input_type -> proofline.v1.GetCollectorHeadRequest
-	71,  // 138: proofline.v1.Ingest.GetSessionBinding:input_type -> proofline.v1.GetSessionBindingRequest
-	73,  // 139: proofline.v1.Ingest.ListErasures:input_type -> proofline.v1.ListErasuresRequest
-	68,  // 140: proofline.v1.Ingest.FindEvents:input_type -> proofline.v1.FindEventsRequest
-	28,  // 141: proofline.v1.Ingest.CheckToken:input_type -> proofline.v1.CheckTokenRequest
-	158, // 142: proofline.v1.Ingest.GetCall:input_type -> proofline.v1.GetCallRequest
-	76,  // 143: proofline.v1.Audit.GetCheckpoint:input_type -> proofline.v1.GetCheckpointRequest
-	79,  // 144: proofline.v1.Audit.WatchCheckpoints:input_type -> proofline.v1.WatchCheckpointsRequest
-	80,  // 145: proofline.v1.Audit.GetEntry:input_type -> proofline.v1.GetEntryRequest
-	82,  // 146: proofline.v1.Audit.ReadEntries:input_type -> proofline.v1.ReadEntriesRequest
-	84,  // 147: proofline.v1.Audit.ListSessions:input_type -> proofline.v1.ListSessionsRequest
-	87,  // 148: proofline.v1.Audit.ListSession:input_type -> proofline.v1.ListSessionRequest
-	89,  // 149: proofline.v1.Audit.GetInclusionProof:input_type -> proofline.v1.GetInclusionProofRequest
-	91,  // 150: proofline.v1.Audit.ProveOwnEntry:input_type -> proofline.v1.ProveOwnEntryRequest
-	93,  // 151: proofline.v1.Audit.GetReceipt:input_type -> proofline.v1.GetReceiptRequest
-	95,  // 152: proofline.v1.Audit.GetConsistencyProof:input_type -> proofline.v1.GetConsistencyProofRequest
-	97,  // 153: proofline.v1.Audit.GetSessionProof:input_type -> proofline.v1.GetSessionProofRequest
-	35,  // 154: proofline.v1.Audit.GetFacts:input_type -> proofline.v1.GetFactsRequest
-	100, // 155: proofline.v1.Audit.GetRegistrations:input_type -> proofline.v1.GetRegistrationsRequest
-	99,  // 156: proofline.v1.Audit.TraceLineage:input_type -> proofline.v1.TraceLineageRequest
-	206, // 157: proofline.v1.Audit.ReadTenantRecord:input_type -> proofline.v1.ReadTenantRecordRequest
-	207, // 158: proofline.v1.Audit.ListAttestations:input_type -> proofline.v1.ListAttestationsRequest
-	5,   // 159: proofline.v1.Logs.ListLogs:input_type -> proofline.v1.ListLogsRequest
-	8,   // 160: proofline.v1.Logs.PrepareSuccessor:input_type -> proofline.v1.PrepareSuccessorRequest
-	11,  // 161: proofline.v1.Logs.AdmitReader:input_type -> proofline.v1.AdmitReaderRequest
-	13,  // 162: proofline.v1.Logs.ProveRows:input_type -> proofline.v1.ProveRowsRequest
-	15,  // 163: proofline.v1.Logs.BeginBackup:input_type -> proofline.v1.BeginBackupRequest
-	17,  // 164: proofline.v1.Logs.ReadSignatures:input_type -> proofline.v1.ReadSignaturesRequest
-	102, // 165: proofline.v1.Control.SubmitCommand:input_type -> proofline.v1.SubmitCommandRequest
-	104, // 166: proofline.v1.Control.ListAgents:input_type -> proofline.v1.ListAgentsRequest
-	107, // 167: proofline.v1.Control.ListCollectors:input_type -> proofline.v1.ListCollectorsRequest
-	115, // 168: proofline.v1.Control.ClusterStatus:input_type -> proofline.v1.ClusterStatusRequest
-	37,  // 169: proofline.v1.Control.GetRules:input_type -> proofline.v1.GetRulesRequest
-	41,  // 170: proofline.v1.Control.ListApprovals:input_type -> proofline.v1.ListApprovalsRequest
-	45,  // 171: proofline.v1.Control.ListUnresolved:input_type -> proofline.v1.ListUnresolvedRequest
-	60,  // 172: proofline.v1.Control.ListServers:input_type -> proofline.v1.ListServersRequest
-	63,  // 173: proofline.v1.Control.ListTools:input_type -> proofline.v1.ListToolsRequest
-	58,  // 174: proofline.v1.Control.ListPurposes:input_type -> proofline.v1.ListPurposesRequest
-	48,  // 175: proofline.v1.Control.ListIncidents:input_type -> proofline.v1.ListIncidentsRequest
-	55,  // 176: proofline.v1.Control.ListHolds:input_type -> proofline.v1.ListHoldsRequest
-	137, // 177: proofline.v1.Control.ListContainments:input_type -> proofline.v1.ListContainmentsRequest
-	140, // 178: proofline.v1.Control.GetContainmentStatus:input_type -> proofline.v1.GetContainmentStatusRequest
-	144, // 179: proofline.v1.Control.WatchContainment:input_type -> proofline.v1.WatchContainmentRequest
-	146, // 180: proofline.v1.Control.ListOutlets:input_type -> proofline.v1.ListOutletsRequest
-	150, // 181: proofline.v1.Control.ListDeliveries:input_type -> proofline.v1.ListDeliveriesRequest
-	154, // 182: proofline.v1.Control.AfterContainment:input_type -> proofline.v1.AfterContainmentRequest
-	110, // 183: proofline.v1.Control.ListOperators:input_type -> proofline.v1.ListOperatorsRequest
-	113, // 184: proofline.v1.Control.ListGrants:input_type -> proofline.v1.ListGrantsRequest
-	129, // 185: proofline.v1.Control.ChangeMembership:input_type -> proofline.v1.ChangeMembershipRequest
-	132, // 186: proofline.v1.Control.PutCertificates:input_type -> proofline.v1.PutCertificatesRequest
-	134, // 187: proofline.v1.Control.GetCertificates:input_type -> proofline.v1.GetCertificatesRequest
-	30,  // 188: proofline.v1.Control.ListTokenKeys:input_type -> proofline.v1.ListTokenKeysRequest
-	52,  // 189: proofline.v1.Control.ListPseudonymKeys:input_type -> proofline.v1.ListPseudonymKeysRequest
-	21,  // 190: proofline.v1.Ingest.OpenLane:output_type -> proofline.v1.OpenLaneResponse
-	24,  // 191: proofline.v1.Ingest.Append:output_type -> proofline.v1.AppendResponse
-	27,  // 192: proofline.v1.Ingest.Propose:output_type -> proofline.v1.ProposeResponse
-	34,  // 193: proofline.v1.Ingest.AwaitApprovals:output_type -> proofline.v1.AwaitApprovalsResponse
-	24,  // 194: proofline.v1.Ingest.AppendStream:output_type -> proofline.v1.AppendResponse
-	67,  // 195: proofline.v1.Ingest.GetCollectorHead:output_type -> proofline.v1.GetCollectorHeadResponse
-	72,  // 196: proofline.v1.Ingest.GetSessionBinding:output_type -> proofline.v1.GetSessionBindingResponse
-	74,  // 197: proofline.v1.Ingest.ListErasures:output_type -> proofline.v1.ListErasuresResponse
-	70,  // 198: proofline.v1.Ingest.FindEvents:output_type -> proofline.v1.FindEventsResponse
-	29,  // 199: proofline.v1.Ingest.CheckToken:output_type -> proofline.v1.CheckTokenResponse
-	159, // 200: proofline.v1.Ingest.GetCall:output_type -> proofline.v1.GetCallResponse
-	77,  // 201: proofline.v1.Audit.GetCheckpoint:output_type -> proofline.v1.GetCheckpointResponse
-	77,  // 202: proofline.v1.Audit.WatchCheckpoints:output_type -> proofline.v1.GetCheckpointResponse
-	81,  // 203: proofline.v1.Audit.GetEntry:output_type -> proofline.v1.GetEntryResponse
-	83,  // 204: proofline.v1.Audit.ReadEntries:output_type -> proofline.v1.ReadEntriesResponse
-	85,  // 205: proofline.v1.Audit.ListSessions:output_type -> proofline.v1.ListSessionsResponse
-	88,  // 206: proofline.v1.Audit.ListSession:output_type -> proofline.v1.ListSessionResponse
-	90,  // 207: proofline.v1.Audit.GetInclusionProof:output_type -> proofline.v1.GetInclusionProofResponse
-	92,  // 208: proofline.v1.Audit.ProveOwnEntry:output_type -> proofline.v1.ProveOwnEntryResponse
-	94,  // 209: proofline.v1.Audit.GetReceipt:output_type -> proofline.v1.GetReceiptResponse
-	96,  // 210: proofline.v1.Audit.GetConsistencyProof:output_type -> proofline.v1.GetConsistencyProofResponse
-	98,  // 211: proofline.v1.Audit.GetSessionProof:output_type -> proofline.v1.GetSessionProofResponse
-	36,  // 212: proofline.v1.Audit.GetFacts:output_type -> proofline.v1.GetFactsResponse
-	101, // 213: proofline.v1.Audit.GetRegistrations:output_type -> proofline.v1.GetRegistrationsResponse
-	208, // 214: proofline.v1.Audit.TraceLineage:output_type -> proofline.v1.LineagePage
-	209, // 215: proofline.v1.Audit.ReadTenantRecord:output_type -> proofline.v1.TenantRecordPage
-	210, // 216: proofline.v1.Audit.ListAttestations:output_type -> proofline.v1.ListAttestationsResponse
-	6,   // 217: proofline.v1.Logs.ListLogs:output_type -> proofline.v1.ListLogsResponse
-	9,   // 218: proofline.v1.Logs.PrepareSuccessor:output_type -> proofline.v1.PrepareSuccessorResponse
-	12,  // 219: proofline.v1.Logs.AdmitReader:output_type -> proofline.v1.AdmitReaderResponse
-	14,  // 220: proofline.v1.Logs.ProveRows:output_type -> proofline.v1.ProveRowsResponse
-	16,  // 221: proofline.v1.Logs.BeginBackup:output_type -> proofline.v1.BeginBackupResponse
-	18,  // 222: proofline.v1.Logs.ReadSignatures:output_type -> proofline.v1.SignaturesPage
-	103, // 223: proofline.v1.Control.SubmitCommand:output_type -> proofline.v1.SubmitCommandResponse
-	105, // 224: proofline.v1.Control.ListAgents:output_type -> proofline.v1.ListAgentsResponse
-	108, // 225: proofline.v1.Control.ListCollectors:output_type -> proofline.v1.ListCollectorsResponse
-	116, // 226: proofline.v1.Control.ClusterStatus:output_type -> proofline.v1.ClusterStatusResponse
-	38,  // 227: proofline.v1.Control.GetRules:output_type -> proofline.v1.GetRulesResponse
-	42,  // 228: proofline.v1.Control.ListApprovals:output_type -> proofline.v1.ListApprovalsResponse
-	46,  // 229: proofline.v1.Control.ListUnresolved:output_type -> proofline.v1.ListUnresolvedResponse
-	61,  // 230: proofline.v1.Control.ListServers:output_type -> proofline.v1.ListServersResponse
-	64,  // 231: proofline.v1.Control.ListTools:output_type -> proofline.v1.ListToolsResponse
-	59,  // 232: proofline.v1.Control.ListPurposes:output_type -> proofline.v1.ListPurposesResponse
-	49,  // 233: proofline.v1.Control.ListIncidents:output_type -> proofline.v1.ListIncidentsResponse
-	56,  // 234: proofline.v1.Control.ListHolds:output_type -> proofline.v1.ListHoldsResponse
-	138, // 235: proofline.v1.Control.ListContainments:output_type -> proofline.v1.ListContainmentsResponse
-	141, // 236: proofline.v1.Control.GetContainmentStatus:output_type -> proofline.v1.GetContainmentStatusResponse
-	145, // 237: proofline.v1.Control.WatchContainment:output_type -> proofline.v1.WatchContainmentResponse
-	147, // 238: proofline.v1.Control.ListOutlets:output_type -> proofline.v1.ListOutletsResponse
-	151, // 239: proofline.v1.Control.ListDeliveries:output_type -> proofline.v1.ListDeliveriesResponse
-	155, // 240: proofline.v1.Control.AfterContainment:output_type -> proofline.v1.AfterContainmentResponse
-	111, // 241: proofline.v1.Control.ListOperators:output_type -> proofline.v1.ListOperatorsResponse
-	114, // 242: proofline.v1.Control.ListGrants:output_type -> proofline.v1.ListGrantsResponse
-	131, // 243: proofline.v1.Control.ChangeMembership:output_type -> proofline.v1.ChangeMembershipResponse
-	133, // 244: proofline.v1.Control.PutCertificates:output_type -> proofline.v1.PutCertificatesResponse
-	135, // 245: proofline.v1.Control.GetCertificates:output_type -> proofline.v1.GetCertificatesResponse
-	31,  // 246: proofline.v1.Control.ListTokenKeys:output_type -> proofline.v1.ListTokenKeysResponse
-	53,  // 247: proofline.v1.Control.ListPseudonymKeys:output_type -> proofline.v1.PseudonymKeyList
-	190, // [190:248] is the sub-list for method output_type
-	132, // [132:190] is the sub-list for method input_type
-	132, // [132:132] is the sub-list for extension type_name
-	132, // [132:132] is the sub-list for extension extendee
-	0,   // [0:132] is the sub-list for field type_name
+	48,  // 42: proofline.v1.ListUnresolvedResponse.intents:type_name -> proofline.v1.UnresolvedIntent
+	47,  // 43: proofline.v1.ListUnresolvedResponse.tokens:type_name -> proofline.v1.LiveToken
+	51,  // 44: proofline.v1.ListIncidentsResponse.incidents:type_name -> proofline.v1.IncidentSummary
+	183, // 45: proofline.v1.IncidentSummary.severity:type_name -> proofline.v1.Severity
+	52,  // 46: proofline.v1.IncidentSummary.steps:type_name -> proofline.v1.IncidentStep
+	184, // 47: proofline.v1.IncidentSummary.cause:type_name -> proofline.v1.IncidentCause
+	185, // 48: proofline.v1.IncidentSummary.next:type_name -> proofline.v1.IncidentStage
+	185, // 49: proofline.v1.IncidentStep.stage:type_name -> proofline.v1.IncidentStage
+	55,  // 50: proofline.v1.PseudonymKeyList.keys:type_name -> proofline.v1.ListedKey
+	58,  // 51: proofline.v1.ListHoldsResponse.holds:type_name -> proofline.v1.HoldSummary
+	186, // 52: proofline.v1.HoldSummary.target:type_name -> proofline.v1.Target
+	187, // 53: proofline.v1.ListPurposesResponse.purposes:type_name -> proofline.v1.DeclarePurpose
+	63,  // 54: proofline.v1.ListServersResponse.servers:type_name -> proofline.v1.ServerSummary
+	188, // 55: proofline.v1.ServerSummary.registration:type_name -> proofline.v1.RegisterServer
+	66,  // 56: proofline.v1.ListToolsResponse.tools:type_name -> proofline.v1.ToolSummary
+	22,  // 57: proofline.v1.GetCollectorHeadResponse.last:type_name -> proofline.v1.LaneHead
+	189, // 58: proofline.v1.GetCollectorHeadResponse.registration:type_name -> proofline.v1.RegisterCollector
+	54,  // 59: proofline.v1.GetCollectorHeadResponse.pseudonym_keys:type_name -> proofline.v1.PseudonymKeyList
+	70,  // 60: proofline.v1.FindEventsRequest.events:type_name -> proofline.v1.EventName
+	190, // 61: proofline.v1.GetSessionBindingRequest.vantage:type_name -> proofline.v1.Vantage
+	179, // 62: proofline.v1.GetSessionBindingResponse.initiator:type_name -> proofline.v1.Principal
+	76,  // 63: proofline.v1.ListErasuresResponse.erasures:type_name -> proofline.v1.ErasureSummary
+	79,  // 64: proofline.v1.GetCheckpointResponse.former:type_name -> proofline.v1.FormerCheckpoint
+	87,  // 65: proofline.v1.ListSessionsResponse.sessions:type_name -> proofline.v1.SessionSummary
+	179, // 66: proofline.v1.SessionSummary.initiator:type_name -> proofline.v1.Principal
+	87,  // 67: proofline.v1.ListSessionResponse.session:type_name -> proofline.v1.SessionSummary
+	191, // 68: proofline.v1.ListSessionResponse.members:type_name -> proofline.v1.SessionMember
+	168, // 69: proofline.v1.ListSessionResponse.statements:type_name -> proofline.v1.BatchStatement
+	164, // 70: proofline.v1.ListSessionResponse.last:type_name -> proofline.v1.ProvenEntry
+	164, // 71: proofline.v1.ProveOwnEntryResponse.entry:type_name -> proofline.v1.ProvenEntry
+	192, // 72: proofline.v1.GetSessionProofResponse.proof:type_name -> proofline.v1.SessionProof
+	193, // 73: proofline.v1.TraceLineageRequest.question:type_name -> proofline.v1.LineageQuestion
+	165, // 74: proofline.v1.TraceLineageRequest.kind:type_name -> proofline.v1.AccessKind
+	164, // 75: proofline.v1.GetRegistrationsResponse.registrations:type_name -> proofline.v1.ProvenEntry
+	194, // 76: proofline.v1.SubmitCommandRequest.command:type_name -> proofline.v1.SignedCommand
+	195, // 77: proofline.v1.ListAgentsRequest.state:type_name -> proofline.v1.AgentState
+	107, // 78: proofline.v1.ListAgentsResponse.agents:type_name -> proofline.v1.AgentSummary
+	195, // 79: proofline.v1.AgentSummary.state:type_name -> proofline.v1.AgentState
+	196, // 80: proofline.v1.AgentSummary.deployment:type_name -> proofline.v1.Deployment
+	110, // 81: proofline.v1.ListCollectorsResponse.collectors:type_name -> proofline.v1.CollectorSummary
+	189, // 82: proofline.v1.CollectorSummary.registration:type_name -> proofline.v1.RegisterCollector
+	113, // 83: proofline.v1.ListOperatorsResponse.operators:type_name -> proofline.v1.OperatorSummary
+	197, // 84: proofline.v1.OperatorSummary.operator:type_name -> proofline.v1.OperatorKey
+	198, // 85: proofline.v1.OperatorSummary.passkeys:type_name -> proofline.v1.RegisterPasskey
+	166, // 86: proofline.v1.ListGrantsResponse.grants:type_name -> proofline.v1.RoleGrant
+	122, // 87: proofline.v1.ClusterStatusResponse.nodes:type_name -> proofline.v1.NodeStatus
+	119, // 88: proofline.v1.ClusterStatusResponse.redundancy:type_name -> proofline.v1.Redundancy
+	118, // 89: proofline.v1.ClusterStatusResponse.clients:type_name -> proofline.v1.ClientStatus
+	199, // 90: proofline.v1.ClientStatus.roles:type_name -> proofline.v1.Role
+	120, // 91: proofline.v1.Redundancy.ended_logs:type_name -> proofline.v1.EndedLogCopies
+	1,   // 92: proofline.v1.Redundancy.last_backup_content:type_name -> proofline.v1.BackupContent
+	3,   // 93: proofline.v1.NodeStatus.role:type_name -> proofline.v1.NodeRole
+	128, // 94: proofline.v1.NodeStatus.payloads:type_name -> proofline.v1.PayloadProgress
+	127, // 95: proofline.v1.NodeStatus.unreached:type_name -> proofline.v1.Unreached
+	126, // 96: proofline.v1.NodeStatus.ending:type_name -> proofline.v1.EndingCertificate
+	125, // 97: proofline.v1.NodeStatus.diverged:type_name -> proofline.v1.Divergence
+	124, // 98: proofline.v1.NodeStatus.problems:type_name -> proofline.v1.HealthProblem
+	123, // 99: proofline.v1.NodeStatus.backups:type_name -> proofline.v1.BackupRecord
+	1,   // 100: proofline.v1.NodeStatus.last_backup_content:type_name -> proofline.v1.BackupContent
+	2,   // 101: proofline.v1.HealthProblem.effect:type_name -> proofline.v1.HealthEffect
+	129, // 102: proofline.v1.PayloadProgress.reached:type_name -> proofline.v1.PayloadReached
+	131, // 103: proofline.v1.ChangeMembershipRequest.add:type_name -> proofline.v1.Member
+	137, // 104: proofline.v1.GetCertificatesResponse.certificates:type_name -> proofline.v1.Certificate
+	140, // 105: proofline.v1.ListContainmentsResponse.containments:type_name -> proofline.v1.ContainmentSummary
+	200, // 106: proofline.v1.ContainmentSummary.action:type_name -> proofline.v1.ContainmentAction
+	186, // 107: proofline.v1.ContainmentSummary.targets:type_name -> proofline.v1.Target
+	201, // 108: proofline.v1.ContainmentSummary.in_use:type_name -> proofline.v1.IdentityInUse
+	44,  // 109: proofline.v1.ContainmentSummary.order:type_name -> proofline.v1.OperatorDecision
+	44,  // 110: proofline.v1.ContainmentSummary.release:type_name -> proofline.v1.OperatorDecision
+	186, // 111: proofline.v1.GetContainmentStatusRequest.subjects:type_name -> proofline.v1.Target
+	143, // 112: proofline.v1.GetContainmentStatusResponse.statuses:type_name -> proofline.v1.ContainmentStatus
+	144, // 113: proofline.v1.ContainmentStatus.containments:type_name -> proofline.v1.CoveringContainment
+	200, // 114: proofline.v1.CoveringContainment.action:type_name -> proofline.v1.ContainmentAction
+	202, // 115: proofline.v1.WatchContainmentResponse.containment:type_name -> proofline.v1.Containment
+	149, // 116: proofline.v1.ListOutletsResponse.outlets:type_name -> proofline.v1.OutletStatus
+	203, // 117: proofline.v1.OutletStatus.outlet:type_name -> proofline.v1.Outlet
+	204, // 118: proofline.v1.OutletStatus.state:type_name -> proofline.v1.OutletState
+	205, // 119: proofline.v1.OutletStatus.last:type_name -> proofline.v1.OutletDelivery
+	150, // 120: proofline.v1.OutletStatus.nodes:type_name -> proofline.v1.OutletReadiness
+	153, // 121: proofline.v1.ListDeliveriesResponse.deliveries:type_name -> proofline.v1.RecordedDelivery
+	154, // 122: proofline.v1.ListDeliveriesResponse.pending:type_name -> proofline.v1.PendingDelivery
+	205, // 123: proofline.v1.RecordedDelivery.delivery:type_name -> proofline.v1.OutletDelivery
+	206, // 124: proofline.v1.PendingDelivery.signal:type_name -> proofline.v1.Signal
+	140, // 125: proofline.v1.AfterContainmentResponse.containment:type_name -> proofline.v1.ContainmentSummary
+	157, // 126: proofline.v1.AfterContainmentResponse.entries:type_name -> proofline.v1.AfterEntry
+	158, // 127: proofline.v1.AfterEntry.carried_out:type_name -> proofline.v1.DeniedAction
+	158, // 128: proofline.v1.AfterEntry.ended:type_name -> proofline.v1.DeniedAction
+	190, // 129: proofline.v1.GetCallRequest.vantage:type_name -> proofline.v1.Vantage
+	180, // 130: proofline.v1.GetCallRequest.intent:type_name -> proofline.v1.ActionIntent
+	161, // 131: proofline.v1.GetCallResponse.calls:type_name -> proofline.v1.LoggedCall
+	4,   // 132: proofline.v1.LoggedCall.state:type_name -> proofline.v1.CallState
+	20,  // 133: proofline.v1.Ingest.OpenLane:input_type -> proofline.v1.OpenLaneRequest
+	23,  // 134: proofline.v1.Ingest.Append:input_type -> proofline.v1.AppendRequest
+	26,  // 135: proofline.v1.Ingest.Propose:input_type -> proofline.v1.ProposeRequest
+	33,  // 136: proofline.v1.Ingest.AwaitApprovals:input_type -> proofline.v1.AwaitApprovalsRequest
+	23,  // 137: proofline.v1.Ingest.AppendStream:input_type -> proofline.v1.AppendRequest
+	67,  // 138: proofline.v1.Ingest.GetCollectorHead:input_type -> proofline.v1.GetCollectorHeadRequest
+	72,  // 139: proofline.v1.Ingest.GetSessionBinding:input_type -> proofline.v1.GetSessionBindingRequest
+	74,  // 140: proofline.v1.Ingest.ListErasures:input_type -> proofline.v1.ListErasuresRequest
+	69,  // 141: proofline.v1.Ingest.FindEvents:input_type -> proofline.v1.FindEventsRequest
+	28,  // 142: proofline.v1.Ingest.CheckToken:input_type -> proofline.v1.CheckTokenRequest
+	159, // 143: proofline.v1.Ingest.GetCall:input_type -> proofline.v1.GetCallRequest
+	77,  // 144: proofline.v1.Audit.GetCheckpoint:input_type -> proofline.v1.GetCheckpointRequest
+	80,  // 145: proofline.v1.Audit.WatchCheckpoints:input_type -> proofline.v1.WatchCheckpointsRequest
+	81,  // 146: proofline.v1.Audit.GetEntry:input_type -> proofline.v1.GetEntryRequest
+	83,  // 147: proofline.v1.Audit.ReadEntries:input_type -> proofline.v1.ReadEntriesRequest
+	85,  // 148: proofline.v1.Audit.ListSessions:input_type -> proofline.v1.ListSessionsRequest
+	88,  // 149: proofline.v1.Audit.ListSession:input_type -> proofline.v1.ListSessionRequest
+	90,  // 150: proofline.v1.Audit.GetInclusionProof:input_type -> proofline.v1.GetInclusionProofRequest
+	92,  // 151: proofline.v1.Audit.ProveOwnEntry:input_type -> proofline.v1.ProveOwnEntryRequest
+	94,  // 152: proofline.v1.Audit.GetReceipt:input_type -> proofline.v1.GetReceiptRequest
+	96,  // 153: proofline.v1.Audit.GetConsistencyProof:input_type -> proofline.v1.GetConsistencyProofRequest
+	98,  // 154: proofline.v1.Audit.GetSessionProof:input_type -> proofline.v1.GetSessionProofRequest
+	35,  // 155: proofline.v1.Audit.GetFacts:input_type -> proofline.v1.GetFactsRequest
+	101, // 156: proofline.v1.Audit.GetRegistrations:input_type -> proofline.v1.GetRegistrationsRequest
+	100, // 157: proofline.v1.Audit.TraceLineage:input_type -> proofline.v1.TraceLineageRequest
+	207, // 158: proofline.v1.Audit.ReadTenantRecord:input_type -> proofline.v1.ReadTenantRecordRequest
+	208, // 159: proofline.v1.Audit.ListAttestations:input_type -> proofline.v1.ListAttestationsRequest
+	5,   // 160: proofline.v1.Logs.ListLogs:input_type -> proofline.v1.ListLogsRequest
+	8,   // 161: proofline.v1.Logs.PrepareSuccessor:input_type -> proofline.v1.PrepareSuccessorRequest
+	11,  // 162: proofline.v1.Logs.AdmitReader:input_type -> proofline.v1.AdmitReaderRequest
+	13,  // 163: proofline.v1.Logs.ProveRows:input_type -> proofline.v1.ProveRowsRequest
+	15,  // 164: proofline.v1.Logs.BeginBackup:input_type -> proofline.v1.BeginBackupRequest
+	17,  // 165: proofline.v1.Logs.ReadSignatures:input_type -> proofline.v1.ReadSignaturesRequest
+	103, // 166: proofline.v1.Control.SubmitCommand:input_type -> proofline.v1.SubmitCommandRequest
+	105, // 167: proofline.v1.Control.ListAgents:input_type -> proofline.v1.ListAgentsRequest
+	108, // 168: proofline.v1.Control.ListCollectors:input_type -> proofline.v1.ListCollectorsRequest
+	116, // 169: proofline.v1.Control.ClusterStatus:input_type -> proofline.v1.ClusterStatusRequest
+	37,  // 170: proofline.v1.Control.GetRules:input_type -> proofline.v1.GetRulesRequest
+	41,  // 171: proofline.v1.Control.ListApprovals:input_type -> proofline.v1.ListApprovalsRequest
+	45,  // 172: proofline.v1.Control.ListUnresolved:input_type -> proofline.v1.ListUnresolvedRequest
+	61,  // 173: proofline.v1.Control.ListServers:input_type -> proofline.v1.ListServersRequest
+	64,  // 174: proofline.v1.Control.ListTools:input_type -> proofline.v1.ListToolsRequest
+	59,  // 175: proofline.v1.Control.ListPurposes:input_type -> proofline.v1.ListPurposesRequest
+	49,  // 176: proofline.v1.Control.ListIncidents:input_type -> proofline.v1.ListIncidentsRequest
+	56,  // 177: proofline.v1.Control.ListHolds:input_type -> proofline.v1.ListHoldsRequest
+	138, // 178: proofline.v1.Control.ListContainments:input_type -> proofline.v1.ListContainmentsRequest
+	141, // 179: proofline.v1.Control.GetContainmentStatus:input_type -> proofline.v1.GetContainmentStatusRequest
+	145, // 180: proofline.v1.Control.WatchContainment:input_type -> proofline.v1.WatchContainmentRequest
+	147, // 181: proofline.v1.Control.ListOutlets:input_type -> proofline.v1.ListOutletsRequest
+	151, // 182: proofline.v1.Control.ListDeliveries:input_type -> proofline.v1.ListDeliveriesRequest
+	155, // 183: proofline.v1.Control.AfterContainment:input_type -> proofline.v1.AfterContainmentRequest
+	111, // 184: proofline.v1.Control.ListOperators:input_type -> proofline.v1.ListOperatorsRequest
+	114, // 185: proofline.v1.Control.ListGrants:input_type -> proofline.v1.ListGrantsRequest
+	130, // 186: proofline.v1.Control.ChangeMembership:input_type -> proofline.v1.ChangeMembershipRequest
+	133, // 187: proofline.v1.Control.PutCertificates:input_type -> proofline.v1.PutCertificatesRequest
+	135, // 188: proofline.v1.Control.GetCertificates:input_type -> proofline.v1.GetCertificatesRequest
+	30,  // 189: proofline.v1.Control.ListTokenKeys:input_type -> proofline.v1.ListTokenKeysRequest
+	53,  // 190: proofline.v1.Control.ListPseudonymKeys:input_type -> proofline.v1.ListPseudonymKeysRequest
+	21,  // 191: proofline.v1.Ingest.OpenLane:output_type -> proofline.v1.OpenLaneResponse
+	24,  // 192: proofline.v1.Ingest.Append:output_type -> proofline.v1.AppendResponse
+	27,  // 193: proofline.v1.Ingest.Propose:output_type -> proofline.v1.ProposeResponse
+	34,  // 194: proofline.v1.Ingest.AwaitApprovals:output_type -> proofline.v1.AwaitApprovalsResponse
+	24,  // 195: proofline.v1.Ingest.AppendStream:output_type -> proofline.v1.AppendResponse
+	68,  // 196: proofline.v1.Ingest.GetCollectorHead:output_type -> proofline.v1.GetCollectorHeadResponse
+	73,  // 197: proofline.v1.Ingest.GetSessionBinding:output_type -> proofline.v1.GetSessionBindingResponse
+	75,  // 198: proofline.v1.Ingest.ListErasures:output_type -> proofline.v1.ListErasuresResponse
+	71,  // 199: proofline.v1.Ingest.FindEvents:output_type -> proofline.v1.FindEventsResponse
+	29,  // 200: proofline.v1.Ingest.CheckToken:output_type -> proofline.v1.CheckTokenResponse
+	160, // 201: proofline.v1.Ingest.GetCall:output_type -> proofline.v1.GetCallResponse
+	78,  // 202: proofline.v1.Audit.GetCheckpoint:output_type -> proofline.v1.GetCheckpointResponse
+	78,  // 203: proofline.v1.Audit.WatchCheckpoints:output_type -> proofline.v1.GetCheckpointResponse
+	82,  // 204: proofline.v1.Audit.GetEntry:output_type -> proofline.v1.GetEntryResponse
+	84,  // 205: proofline.v1.Audit.ReadEntries:output_type -> proofline.v1.ReadEntriesResponse
+	86,  // 206: proofline.v1.Audit.ListSessions:output_type -> proofline.v1.ListSessionsResponse
+	89,  // 207: proofline.v1.Audit.ListSession:output_type -> proofline.v1.ListSessionResponse
+	91,  // 208: proofline.v1.Audit.GetInclusionProof:output_type -> proofline.v1.GetInclusionProofResponse
+	93,  // 209: proofline.v1.Audit.ProveOwnEntry:output_type -> proofline.v1.ProveOwnEntryResponse
+	95,  // 210: proofline.v1.Audit.GetReceipt:output_type -> proofline.v1.GetReceiptResponse
+	97,  // 211: proofline.v1.Audit.GetConsistencyProof:output_type -> proofline.v1.GetConsistencyProofResponse
+	99,  // 212: proofline.v1.Audit.GetSessionProof:output_type -> proofline.v1.GetSessionProofResponse
+	36,  // 213: proofline.v1.Audit.GetFacts:output_type -> proofline.v1.GetFactsResponse
+	102, // 214: proofline.v1.Audit.GetRegistrations:output_type -> proofline.v1.GetRegistrationsResponse
+	209, // 215: proofline.v1.Audit.TraceLineage:output_type -> proofline.v1.LineagePage
+	210, // 216: proofline.v1.Audit.ReadTenantRecord:output_type -> proofline.v1.TenantRecordPage
+	211, // 217: proofline.v1.Audit.ListAttestations:output_type -> proofline.v1.ListAttestationsResponse
+	6,   // 218: proofline.v1.Logs.ListLogs:output_type -> proofline.v1.ListLogsResponse
+	9,   // 219: proofline.v1.Logs.PrepareSuccessor:output_type -> proofline.v1.PrepareSuccessorResponse
+	12,  // 220: proofline.v1.Logs.AdmitReader:output_type -> proofline.v1.AdmitReaderResponse
+	14,  // 221: proofline.v1.Logs.ProveRows:output_type -> proofline.v1.ProveRowsResponse
+	16,  // 222: proofline.v1.Logs.BeginBackup:output_type -> proofline.v1.BeginBackupResponse
+	18,  // 223: proofline.v1.Logs.ReadSignatures:output_type -> proofline.v1.SignaturesPage
+	104, // 224: proofline.v1.Control.SubmitCommand:output_type -> proofline.v1.SubmitCommandResponse
+	106, // 225: proofline.v1.Control.ListAgents:output_type -> proofline.v1.ListAgentsResponse
+	109, // 226: proofline.v1.Control.ListCollectors:output_type -> proofline.v1.ListCollectorsResponse
+	117, // 227: proofline.v1.Control.ClusterStatus:output_type -> proofline.v1.ClusterStatusResponse
+	38,  // 228: proofline.v1.Control.GetRules:output_type -> proofline.v1.GetRulesResponse
+	42,  // 229: proofline.v1.Control.ListApprovals:output_type -> proofline.v1.ListApprovalsResponse
+	46,  // 230: proofline.v1.Control.ListUnresolved:output_type -> proofline.v1.ListUnresolvedResponse
+	62,  // 231: proofline.v1.Control.ListServers:output_type -> proofline.v1.ListServersResponse
+	65,  // 232: proofline.v1.Control.ListTools:output_type -> proofline.v1.ListToolsResponse
+	60,  // 233: proofline.v1.Control.ListPurposes:output_type -> proofline.v1.ListPurposesResponse
+	50,  // 234: proofline.v1.Control.ListIncidents:output_type -> proofline.v1.ListIncidentsResponse
+	57,  // 235: proofline.v1.Control.ListHolds:output_type -> proofline.v1.ListHoldsResponse
+	139, // 236: proofline.v1.Control.ListContainments:output_type -> proofline.v1.ListContainmentsResponse
+	142, // 237: proofline.v1.Control.GetContainmentStatus:output_type -> proofline.v1.GetContainmentStatusResponse
+	146, // 238: proofline.v1.Control.WatchContainment:output_type -> proofline.v1.WatchContainmentResponse
+	148, // 239: proofline.v1.Control.ListOutlets:output_type -> proofline.v1.ListOutletsResponse
+	152, // 240: proofline.v1.Control.ListDeliveries:output_type -> proofline.v1.ListDeliveriesResponse
+	156, // 241: proofline.v1.Control.AfterContainment:output_type -> proofline.v1.AfterContainmentResponse
+	112, // 242: proofline.v1.Control.ListOperators:output_type -> proofline.v1.ListOperatorsResponse
+	115, // 243: proofline.v1.Control.ListGrants:output_type -> proofline.v1.ListGrantsResponse
+	132, // 244: proofline.v1.Control.ChangeMembership:output_type -> proofline.v1.ChangeMembershipResponse
+	134, // 245: proofline.v1.Control.PutCertificates:output_type -> proofline.v1.PutCertificatesResponse
+	136, // 246: proofline.v1.Control.GetCertificates:output_type -> proofline.v1.GetCertificatesResponse
+	31,  // 247: proofline.v1.Control.ListTokenKeys:output_type -> proofline.v1.ListTokenKeysResponse
+	54,  // 248: proofline.v1.Control.ListPseudonymKeys:output_type -> proofline.v1.PseudonymKeyList
+	191, // [191:249] is the sub-list for method output_type
+	133, // [133:191] is the sub-list for method input_type
+	133, // [133:133] is the sub-list for extension type_name
+	133, // [133:133] is the sub-list for extension extendee
+	0,   // [0:133] is the sub-list for field type_name
 }
 
 func init() { file_proofline_v1_api_proto_init() }
@@ -12116,14 +12221,14 @@ func file_proofline_v1_api_proto_init() {
 	file_proofline_v1_passkey_proto_init()
 	file_proofline_v1_tenant_record_proto_init()
 	file_proofline_v1_api_proto_msgTypes[41].OneofWrappers = []any{}
-	file_proofline_v1_api_proto_msgTypes[67].OneofWrappers = []any{}
+	file_proofline_v1_api_proto_msgTypes[68].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proofline_v1_api_proto_rawDesc), len(file_proofline_v1_api_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   156,
+			NumMessages:   157,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -216,6 +216,8 @@ const (
 	TokenRefusal_TOKEN_REFUSAL_EXPIRED          TokenRefusal = 5 // its token has expired
 	TokenRefusal_TOKEN_REFUSAL_OTHER_ACCESS     TokenRefusal = 6 // it has a token already, for other access or other arguments
 	TokenRefusal_TOKEN_REFUSAL_CONTAINED        TokenRefusal = 7 // it has been contained since, or its agent suspended
+	TokenRefusal_TOKEN_REFUSAL_ENDED            TokenRefusal = 8 // it has ended, or its session is sealed. From apply version 7
+	TokenRefusal_TOKEN_REFUSAL_WITHDRAWN        TokenRefusal = 9 // its approval has been withdrawn. From apply version 7
 )
 
 // Enum value maps for TokenRefusal.
@@ -229,6 +231,8 @@ var (
 		5: "TOKEN_REFUSAL_EXPIRED",
 		6: "TOKEN_REFUSAL_OTHER_ACCESS",
 		7: "TOKEN_REFUSAL_CONTAINED",
+		8: "TOKEN_REFUSAL_ENDED",
+		9: "TOKEN_REFUSAL_WITHDRAWN",
 	}
 	TokenRefusal_value = map[string]int32{
 		"TOKEN_REFUSAL_UNSPECIFIED":      0,
@@ -239,6 +243,8 @@ var (
 		"TOKEN_REFUSAL_EXPIRED":          5,
 		"TOKEN_REFUSAL_OTHER_ACCESS":     6,
 		"TOKEN_REFUSAL_CONTAINED":        7,
+		"TOKEN_REFUSAL_ENDED":            8,
+		"TOKEN_REFUSAL_WITHDRAWN":        9,
 	}
 )
 
@@ -445,7 +451,7 @@ const (
 	RejectionReason_REJECTION_REASON_TENANT_OUT_OF_SCOPE  RejectionReason = 4
 	RejectionReason_REJECTION_REASON_AGENT_OUT_OF_SCOPE   RejectionReason = 5
 	RejectionReason_REJECTION_REASON_VANTAGE_OUT_OF_SCOPE RejectionReason = 6
-	RejectionReason_REJECTION_REASON_SESSION_MISMATCH     RejectionReason = 7 // agent, initiator or parent differs from the session's first entry
+	RejectionReason_REJECTION_REASON_SESSION_MISMATCH     RejectionReason = 7 // agent, initiator or parent differs from the session's first entry. From apply version 7 only for a request for a verdict
 	RejectionReason_REJECTION_REASON_SESSION_SEALED       RejectionReason = 8
 	RejectionReason_REJECTION_REASON_SESSION_CYCLE        RejectionReason = 9
 	RejectionReason_REJECTION_REASON_SESSION_TOO_DEEP     RejectionReason = 10
@@ -2666,6 +2672,7 @@ type Relations struct {
 	WriterIndex       uint64                 `protobuf:"varint,9,opt,name=writer_index,json=writerIndex,proto3" json:"writer_index,omitempty"`                    // the entry that wrote the memory record that it reads
 	WriterSessionId   string                 `protobuf:"bytes,10,opt,name=writer_session_id,json=writerSessionId,proto3" json:"writer_session_id,omitempty"`      // the session of that entry
 	LiftsHold         bool                   `protobuf:"varint,11,opt,name=lifts_hold,json=liftsHold,proto3" json:"lifts_hold,omitempty"`                         // it is an allowed report of the same action whose first report was held
+	HandedOffBy       string                 `protobuf:"bytes,12,opt,name=handed_off_by,json=handedOffBy,proto3" json:"handed_off_by,omitempty"`                  // with `new_identity`: the first session whose hand-off began this one, for the same person. From apply version 7
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2775,6 +2782,13 @@ func (x *Relations) GetLiftsHold() bool {
 		return x.LiftsHold
 	}
 	return false
+}
+
+func (x *Relations) GetHandedOffBy() string {
+	if x != nil {
+		return x.HandedOffBy
+	}
+	return ""
 }
 
 // The ledger's answer to a token request. A call has at most one token: a later report of it repeats the grant.
@@ -3214,17 +3228,18 @@ func (x *RoleGrant) GetTenantId() string {
 
 // An event that arrived in an authentic batch and was rejected. It still consumes its batch position.
 type Rejection struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	At            *BatchPosition         `protobuf:"bytes,1,opt,name=at,proto3" json:"at,omitempty"`
-	EventLeaf     []byte                 `protobuf:"bytes,2,opt,name=event_leaf,json=eventLeaf,proto3" json:"event_leaf,omitempty"`     // 32 bytes: the leaf of the batch tree, so that the batch's root can be recomputed
-	EventBytes    uint64                 `protobuf:"varint,3,opt,name=event_bytes,json=eventBytes,proto3" json:"event_bytes,omitempty"` // length of the refused event
-	Reason        RejectionReason        `protobuf:"varint,4,opt,name=reason,proto3,enum=proofline.v1.RejectionReason" json:"reason,omitempty"`
-	Field         string                 `protobuf:"bytes,5,opt,name=field,proto3" json:"field,omitempty"`                                 // MALFORMED, PRIVATE_DATA: the first such field; from apply version 2 on
-	TenantId      string                 `protobuf:"bytes,6,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`           // the collector's: under apply version 2 only with `session_id`, later always
-	SessionId     string                 `protobuf:"bytes,7,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`        // SESSION_SEALED: the session that the event was for; from apply version 2 on
-	DuplicateOf   uint64                 `protobuf:"varint,8,opt,name=duplicate_of,json=duplicateOf,proto3" json:"duplicate_of,omitempty"` // DUPLICATE: the entry of the first event with this id. From apply version 4
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	At              *BatchPosition         `protobuf:"bytes,1,opt,name=at,proto3" json:"at,omitempty"`
+	EventLeaf       []byte                 `protobuf:"bytes,2,opt,name=event_leaf,json=eventLeaf,proto3" json:"event_leaf,omitempty"`     // 32 bytes: the leaf of the batch tree, so that the batch's root can be recomputed
+	EventBytes      uint64                 `protobuf:"varint,3,opt,name=event_bytes,json=eventBytes,proto3" json:"event_bytes,omitempty"` // length of the refused event
+	Reason          RejectionReason        `protobuf:"varint,4,opt,name=reason,proto3,enum=proofline.v1.RejectionReason" json:"reason,omitempty"`
+	Field           string                 `protobuf:"bytes,5,opt,name=field,proto3" json:"field,omitempty"`                                              // MALFORMED, PRIVATE_DATA: the first such field; from apply version 2 on
+	TenantId        string                 `protobuf:"bytes,6,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`                        // the collector's: under apply version 2 only with `session_id`, later always
+	SessionId       string                 `protobuf:"bytes,7,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`                     // SESSION_SEALED: the session that the event was for; from apply version 2 on. From version 7, SESSION_MISMATCH and SESSION_TOO_DEEP too
+	DuplicateOf     uint64                 `protobuf:"varint,8,opt,name=duplicate_of,json=duplicateOf,proto3" json:"duplicate_of,omitempty"`              // DUPLICATE: the entry of the first event with this id. From apply version 4
+	ParentSessionId string                 `protobuf:"bytes,9,opt,name=parent_session_id,json=parentSessionId,proto3" json:"parent_session_id,omitempty"` // SESSION_TOO_DEEP: the parent that the event named. From apply version 7
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Rejection) Reset() {
@@ -3311,6 +3326,13 @@ func (x *Rejection) GetDuplicateOf() uint64 {
 		return x.DuplicateOf
 	}
 	return 0
+}
+
+func (x *Rejection) GetParentSessionId() string {
+	if x != nil {
+		return x.ParentSessionId
+	}
+	return ""
 }
 
 // Two different signed batches at one position: proof that a collector's key signed twice.
@@ -5729,6 +5751,7 @@ type SealSession struct {
 	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
 	SessionId     string                 `protobuf:"bytes,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	Force         bool                   `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"` // seal it although calls are open, whose outcomes are then unknown. From apply version 7
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5782,6 +5805,13 @@ func (x *SealSession) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *SealSession) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 // Replaces the active rule set, starting with the next entry. It may hold exceptions only before apply version 7.
@@ -7517,7 +7547,7 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\x05token\x18\t \x01(\v2\x18.proofline.v1.TokenGrantR\x05token\x125\n" +
 	"\trelations\x18\n" +
 	" \x01(\v2\x17.proofline.v1.RelationsR\trelations\x12+\n" +
-	"\x11exceptions_digest\x18\v \x01(\fR\x10exceptionsDigest\"\xb7\x03\n" +
+	"\x11exceptions_digest\x18\v \x01(\fR\x10exceptionsDigest\"\xdb\x03\n" +
 	"\tRelations\x12!\n" +
 	"\fnew_identity\x18\x01 \x01(\bR\vnewIdentity\x12\x1d\n" +
 	"\n" +
@@ -7533,7 +7563,8 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\x11writer_session_id\x18\n" +
 	" \x01(\tR\x0fwriterSessionId\x12\x1d\n" +
 	"\n" +
-	"lifts_hold\x18\v \x01(\bR\tliftsHold\"\xe0\x01\n" +
+	"lifts_hold\x18\v \x01(\bR\tliftsHold\x12\"\n" +
+	"\rhanded_off_by\x18\f \x01(\tR\vhandedOffBy\"\xe0\x01\n" +
 	"\n" +
 	"TokenGrant\x124\n" +
 	"\arefusal\x18\x01 \x01(\x0e2\x1a.proofline.v1.TokenRefusalR\arefusal\x12\x19\n" +
@@ -7571,7 +7602,7 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\tRoleGrant\x12\x1b\n" +
 	"\tspiffe_id\x18\x01 \x01(\tR\bspiffeId\x12&\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x12.proofline.v1.RoleR\x04role\x12\x1b\n" +
-	"\ttenant_id\x18\x03 \x01(\tR\btenantId\"\xa4\x02\n" +
+	"\ttenant_id\x18\x03 \x01(\tR\btenantId\"\xd0\x02\n" +
 	"\tRejection\x12+\n" +
 	"\x02at\x18\x01 \x01(\v2\x1b.proofline.v1.BatchPositionR\x02at\x12\x1d\n" +
 	"\n" +
@@ -7583,7 +7614,8 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\ttenant_id\x18\x06 \x01(\tR\btenantId\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\a \x01(\tR\tsessionId\x12!\n" +
-	"\fduplicate_of\x18\b \x01(\x04R\vduplicateOf\"g\n" +
+	"\fduplicate_of\x18\b \x01(\x04R\vduplicateOf\x12*\n" +
+	"\x11parent_session_id\x18\t \x01(\tR\x0fparentSessionId\"g\n" +
 	"\fEquivocation\x124\n" +
 	"\x06second\x18\x01 \x01(\v2\x1c.proofline.v1.BatchStatementR\x06second\x12!\n" +
 	"\ffirst_digest\x18\x02 \x01(\fR\vfirstDigest\"Z\n" +
@@ -7772,12 +7804,13 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\n" +
 	"RetireNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"a\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"w\n" +
 	"\vSealSession\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x02 \x01(\tR\tsessionId\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xe1\x01\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x14\n" +
+	"\x05force\x18\x04 \x01(\bR\x05force\"\xe1\x01\n" +
 	"\rActivateRules\x12\x14\n" +
 	"\x05rules\x18\x01 \x01(\tR\x05rules\x12\x16\n" +
 	"\x06engine\x18\x02 \x01(\tR\x06engine\x12+\n" +
@@ -7947,7 +7980,7 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\x1dEXCEEDED_LIMIT_CLASSIFICATION\x10\x03\x12\x19\n" +
 	"\x15EXCEEDED_LIMIT_REGION\x10\x04\x12\x19\n" +
 	"\x15EXCEEDED_LIMIT_AMOUNT\x10\x05\x12\x19\n" +
-	"\x15EXCEEDED_LIMIT_EXPIRY\x10\x06*\x8b\x02\n" +
+	"\x15EXCEEDED_LIMIT_EXPIRY\x10\x06*\xc1\x02\n" +
 	"\fTokenRefusal\x12\x1d\n" +
 	"\x19TOKEN_REFUSAL_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aTOKEN_REFUSAL_NOT_ENFORCED\x10\x01\x12\"\n" +
@@ -7956,7 +7989,9 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\x19TOKEN_REFUSAL_UNKNOWN_KEY\x10\x04\x12\x19\n" +
 	"\x15TOKEN_REFUSAL_EXPIRED\x10\x05\x12\x1e\n" +
 	"\x1aTOKEN_REFUSAL_OTHER_ACCESS\x10\x06\x12\x1b\n" +
-	"\x17TOKEN_REFUSAL_CONTAINED\x10\a*\xb5\x01\n" +
+	"\x17TOKEN_REFUSAL_CONTAINED\x10\a\x12\x17\n" +
+	"\x13TOKEN_REFUSAL_ENDED\x10\b\x12\x1b\n" +
+	"\x17TOKEN_REFUSAL_WITHDRAWN\x10\t*\xb5\x01\n" +
 	"\vFindingKind\x12\x1c\n" +
 	"\x18FINDING_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12FINDING_KIND_MATCH\x10\x01\x12\x1b\n" +

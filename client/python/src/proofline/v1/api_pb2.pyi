@@ -550,16 +550,34 @@ class ListUnresolvedRequest(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., after_index: _Optional[int] = ..., page_size: _Optional[int] = ..., before_unix_ns: _Optional[int] = ..., after_tenant_id: _Optional[str] = ..., containment_id: _Optional[int] = ...) -> None: ...
 
 class ListUnresolvedResponse(_message.Message):
-    __slots__ = ("intents", "next_after", "next_after_tenant_id", "is_whole")
+    __slots__ = ("intents", "next_after", "next_after_tenant_id", "is_whole", "tokens", "are_tokens_whole")
     INTENTS_FIELD_NUMBER: _ClassVar[int]
     NEXT_AFTER_FIELD_NUMBER: _ClassVar[int]
     NEXT_AFTER_TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     IS_WHOLE_FIELD_NUMBER: _ClassVar[int]
+    TOKENS_FIELD_NUMBER: _ClassVar[int]
+    ARE_TOKENS_WHOLE_FIELD_NUMBER: _ClassVar[int]
     intents: _containers.RepeatedCompositeFieldContainer[UnresolvedIntent]
     next_after: int
     next_after_tenant_id: str
     is_whole: bool
-    def __init__(self, intents: _Optional[_Iterable[_Union[UnresolvedIntent, _Mapping]]] = ..., next_after: _Optional[int] = ..., next_after_tenant_id: _Optional[str] = ..., is_whole: bool = ...) -> None: ...
+    tokens: _containers.RepeatedCompositeFieldContainer[LiveToken]
+    are_tokens_whole: bool
+    def __init__(self, intents: _Optional[_Iterable[_Union[UnresolvedIntent, _Mapping]]] = ..., next_after: _Optional[int] = ..., next_after_tenant_id: _Optional[str] = ..., is_whole: bool = ..., tokens: _Optional[_Iterable[_Union[LiveToken, _Mapping]]] = ..., are_tokens_whole: bool = ...) -> None: ...
+
+class LiveToken(_message.Message):
+    __slots__ = ("token_id", "session_id", "audience", "scopes", "expires_unix_ns")
+    TOKEN_ID_FIELD_NUMBER: _ClassVar[int]
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    AUDIENCE_FIELD_NUMBER: _ClassVar[int]
+    SCOPES_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    token_id: str
+    session_id: str
+    audience: str
+    scopes: _containers.RepeatedScalarFieldContainer[str]
+    expires_unix_ns: int
+    def __init__(self, token_id: _Optional[str] = ..., session_id: _Optional[str] = ..., audience: _Optional[str] = ..., scopes: _Optional[_Iterable[str]] = ..., expires_unix_ns: _Optional[int] = ...) -> None: ...
 
 class UnresolvedIntent(_message.Message):
     __slots__ = ("index", "committed_unix_ns", "tenant_id", "session_id", "agent_id", "tool", "event_id", "awaits_confirmation")

@@ -58,6 +58,8 @@ class TokenRefusal(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     TOKEN_REFUSAL_EXPIRED: _ClassVar[TokenRefusal]
     TOKEN_REFUSAL_OTHER_ACCESS: _ClassVar[TokenRefusal]
     TOKEN_REFUSAL_CONTAINED: _ClassVar[TokenRefusal]
+    TOKEN_REFUSAL_ENDED: _ClassVar[TokenRefusal]
+    TOKEN_REFUSAL_WITHDRAWN: _ClassVar[TokenRefusal]
 
 class FindingKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -174,6 +176,8 @@ TOKEN_REFUSAL_UNKNOWN_KEY: TokenRefusal
 TOKEN_REFUSAL_EXPIRED: TokenRefusal
 TOKEN_REFUSAL_OTHER_ACCESS: TokenRefusal
 TOKEN_REFUSAL_CONTAINED: TokenRefusal
+TOKEN_REFUSAL_ENDED: TokenRefusal
+TOKEN_REFUSAL_WITHDRAWN: TokenRefusal
 FINDING_KIND_UNSPECIFIED: FindingKind
 FINDING_KIND_MATCH: FindingKind
 FINDING_KIND_RULE_ERROR: FindingKind
@@ -547,7 +551,7 @@ class Decision(_message.Message):
     def __init__(self, verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., findings: _Optional[_Iterable[_Union[Finding, _Mapping]]] = ..., facts_digest: _Optional[bytes] = ..., rule_set_digest: _Optional[bytes] = ..., action_digest: _Optional[bytes] = ..., same_call_as: _Optional[int] = ..., purpose_id: _Optional[str] = ..., credential_id: _Optional[str] = ..., token: _Optional[_Union[TokenGrant, _Mapping]] = ..., relations: _Optional[_Union[Relations, _Mapping]] = ..., exceptions_digest: _Optional[bytes] = ...) -> None: ...
 
 class Relations(_message.Message):
-    __slots__ = ("new_identity", "spawned_by", "call_index", "result", "approval_index", "by_scope", "exceeded", "exceeded_purpose_id", "writer_index", "writer_session_id", "lifts_hold")
+    __slots__ = ("new_identity", "spawned_by", "call_index", "result", "approval_index", "by_scope", "exceeded", "exceeded_purpose_id", "writer_index", "writer_session_id", "lifts_hold", "handed_off_by")
     NEW_IDENTITY_FIELD_NUMBER: _ClassVar[int]
     SPAWNED_BY_FIELD_NUMBER: _ClassVar[int]
     CALL_INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -559,6 +563,7 @@ class Relations(_message.Message):
     WRITER_INDEX_FIELD_NUMBER: _ClassVar[int]
     WRITER_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     LIFTS_HOLD_FIELD_NUMBER: _ClassVar[int]
+    HANDED_OFF_BY_FIELD_NUMBER: _ClassVar[int]
     new_identity: bool
     spawned_by: str
     call_index: int
@@ -570,7 +575,8 @@ class Relations(_message.Message):
     writer_index: int
     writer_session_id: str
     lifts_hold: bool
-    def __init__(self, new_identity: bool = ..., spawned_by: _Optional[str] = ..., call_index: _Optional[int] = ..., result: _Optional[_Union[CallResult, str]] = ..., approval_index: _Optional[int] = ..., by_scope: bool = ..., exceeded: _Optional[_Union[ExceededLimit, str]] = ..., exceeded_purpose_id: _Optional[str] = ..., writer_index: _Optional[int] = ..., writer_session_id: _Optional[str] = ..., lifts_hold: bool = ...) -> None: ...
+    handed_off_by: str
+    def __init__(self, new_identity: bool = ..., spawned_by: _Optional[str] = ..., call_index: _Optional[int] = ..., result: _Optional[_Union[CallResult, str]] = ..., approval_index: _Optional[int] = ..., by_scope: bool = ..., exceeded: _Optional[_Union[ExceededLimit, str]] = ..., exceeded_purpose_id: _Optional[str] = ..., writer_index: _Optional[int] = ..., writer_session_id: _Optional[str] = ..., lifts_hold: bool = ..., handed_off_by: _Optional[str] = ...) -> None: ...
 
 class TokenGrant(_message.Message):
     __slots__ = ("refusal", "token_id", "index", "issued_unix_ns", "expires_unix_ns", "purpose_id")
@@ -651,7 +657,7 @@ class RoleGrant(_message.Message):
     def __init__(self, spiffe_id: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., tenant_id: _Optional[str] = ...) -> None: ...
 
 class Rejection(_message.Message):
-    __slots__ = ("at", "event_leaf", "event_bytes", "reason", "field", "tenant_id", "session_id", "duplicate_of")
+    __slots__ = ("at", "event_leaf", "event_bytes", "reason", "field", "tenant_id", "session_id", "duplicate_of", "parent_session_id")
     AT_FIELD_NUMBER: _ClassVar[int]
     EVENT_LEAF_FIELD_NUMBER: _ClassVar[int]
     EVENT_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -660,6 +666,7 @@ class Rejection(_message.Message):
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     DUPLICATE_OF_FIELD_NUMBER: _ClassVar[int]
+    PARENT_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     at: BatchPosition
     event_leaf: bytes
     event_bytes: int
@@ -668,7 +675,8 @@ class Rejection(_message.Message):
     tenant_id: str
     session_id: str
     duplicate_of: int
-    def __init__(self, at: _Optional[_Union[BatchPosition, _Mapping]] = ..., event_leaf: _Optional[bytes] = ..., event_bytes: _Optional[int] = ..., reason: _Optional[_Union[RejectionReason, str]] = ..., field: _Optional[str] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., duplicate_of: _Optional[int] = ...) -> None: ...
+    parent_session_id: str
+    def __init__(self, at: _Optional[_Union[BatchPosition, _Mapping]] = ..., event_leaf: _Optional[bytes] = ..., event_bytes: _Optional[int] = ..., reason: _Optional[_Union[RejectionReason, str]] = ..., field: _Optional[str] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., duplicate_of: _Optional[int] = ..., parent_session_id: _Optional[str] = ...) -> None: ...
 
 class Equivocation(_message.Message):
     __slots__ = ("second", "first_digest")
@@ -1047,14 +1055,16 @@ class RetireNode(_message.Message):
     def __init__(self, node_id: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class SealSession(_message.Message):
-    __slots__ = ("tenant_id", "session_id", "reason")
+    __slots__ = ("tenant_id", "session_id", "reason", "force")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     session_id: str
     reason: str
-    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
+    force: bool
+    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., reason: _Optional[str] = ..., force: bool = ...) -> None: ...
 
 class ActivateRules(_message.Message):
     __slots__ = ("rules", "engine", "simulation_digest", "denies_everything", "reason", "bundle")
