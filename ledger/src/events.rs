@@ -9,6 +9,7 @@
 pub(crate) mod batch;
 pub(crate) mod collector_memory;
 pub(crate) mod decision;
+pub(crate) mod denials;
 pub(crate) mod duplicates;
 pub(crate) mod facts;
 pub(crate) mod loss_reports;

@@ -112,7 +112,7 @@ def activity_of(entry: Entry) -> str | None:
     agent = part(event["attribution"], "agent", "agent_id")
     if Kind.ACTION not in kinds_of(entry):
         return f"OTHER\n{agent}\n\n"
-    if event["history"] or event["unasked"] or part(event["correlation"], "protocol") == "otlp":
+    if not decision["verdict"] or event["history"] or event["unasked"] or part(event["correlation"], "protocol") == "otlp":
         activity_class = "UNASKED"
     elif VERDICTS.get(decision["verdict"]) == "REQUIRE_APPROVAL" and has_built_in(decision, AWAITS_CONFIRMATION):
         activity_class = "CONFIRMATION"

@@ -315,6 +315,7 @@ impl Connection {
                 let request = v1::CountKeysRequest {
                     keys: keys.to_vec(),
                     since_unix_ns,
+                    list_rejections: false,
                 };
                 let counts = client.of_log(log).send(&request).await?.counts;
 

@@ -16,8 +16,7 @@ use proofline_proto::{
     v1::{self, Dimension, LineageDirection},
 };
 use proofline_verifier::{
-    AnswerSummary, Checkpoint, CutResources, DEPTH_MAX, EntryKey, EntryKeys, LogEntry, LogSegment,
-    VerifiedPage,
+    Checkpoint, CutResources, DEPTH_MAX, EntryKey, EntryKeys, LogEntry, LogSegment, VerifiedPage,
     describe::{QuantityTally, reported_loss},
     dimension_name,
     model::{Currency, Totals},
@@ -158,7 +157,9 @@ pub(crate) async fn trace_reading(
         each(traced)
     })
     .await?;
-    let rejected = rejected_reports(&sessions, &result.summary, &purpose, connection).await?;
+    let rejected = sessions
+        .rejected_reports(&result.summary, connection)
+        .await?;
     if !cut_query.starts.is_empty() {
         read_pages(
             walk_of(cut_query),
@@ -188,36 +189,6 @@ pub(crate) async fn trace_reading(
         other_issuers,
         ..result
     })
-}
-
-/// Says so if the ledger has rejected what may have been reports of a result's sessions.
-pub async fn rejected_reports(
-    sessions: &SessionSpans,
-    result: &AnswerSummary,
-    purpose: &str,
-    connection: &Connection,
-) -> Result<Option<String>> {
-    let mut query = sessions.query(result);
-    query.starts = keys_with_entries(query.starts, connection).await?;
-    if query.starts.is_empty() {
-        return Ok(None);
-    }
-
-    let mut gap = None;
-    let find = |page: &ResultPage<'_>| {
-        let found = page.verified.entries().find_map(|it| sessions.gap(it));
-        gap = gap.take().or(found);
-        Ok(())
-    };
-    Box::pin(read_pages(
-        walk_of(query),
-        purpose.to_owned(),
-        connection,
-        |_| (),
-        find,
-    ))
-    .await?;
-    Ok(gap)
 }
 
 /// Describes a restore within the window that a trust policy of an earlier release does not record.
@@ -252,11 +223,7 @@ pub async fn cut_keys(
         .map(|tenant| key(tenant, Dimension::System, cut::SYSTEM))
         .collect();
     keys.retain(|key| !query.starts.contains(key));
-    keys_with_entries(keys, connection).await
-}
 
-/// Leaves out the keys for which the node reports no entry.
-async fn keys_with_entries(keys: Vec<v1::Key>, connection: &Connection) -> Result<Vec<v1::Key>> {
     match connection.count_keys(&keys, 0).await {
         Ok(counts) => Ok(keys
             .into_iter()

@@ -293,13 +293,16 @@ impl BatchApplier<'_> {
             .enter(writes, claim, &mut next, ledger.log.version)?;
         self.quota.sessions += ledger.log.next_session - ordinal_before;
 
-        let keeps_reports = Feature::KeptReports.is_in(ledger.log.version);
+        // A sign-in asks to change its session.
+        let is_kept = Feature::KeptReports.is_in(ledger.log.version)
+            && !is_request(event)
+            && !matches!(event.body, Some(v1::event::Body::StepUpCleared(_)));
         Ok(match entered {
             Ok(slot) => Ok(AdmittedEvent {
                 session: Some(slot),
                 ..admitted
             }),
-            Err(v1::RejectionReason::SessionMismatch) if keeps_reports && !is_request(event) => {
+            Err(v1::RejectionReason::SessionMismatch) if is_kept => {
                 let key = key::scoped(claim.tenant, claim.id);
                 Ok(AdmittedEvent {
                     session: ledger.sessions.find(writes, &key)?.map(|it| it.slot()),

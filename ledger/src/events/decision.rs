@@ -25,6 +25,10 @@ use crate::commands::approvals::{ApprovalRequest, ApprovalStatus};
 use crate::commands::containment::{self, Coverage};
 use crate::commands::exceptions;
 use crate::crypto::hash::Hash;
+use crate::events::denials::{
+    AGENT_DECOMMISSIONED, AGENT_SUSPENDED, BUILT_IN_DENIALS, CONTAINED, LINEAGE_TOO_WIDE,
+    RECOVERY_UNCONFIRMED,
+};
 use crate::events::facts::Observation;
 use crate::events::loss_reports;
 use crate::ids::EntryIndex;
@@ -43,22 +47,8 @@ use crate::storage::writes::{RowHandle, WriteSet};
 const LARGE_EVENT_BYTES: usize = 58_000;
 const LARGE_EVENT_FINDINGS_MAX: usize = 24;
 
-const AGENT_DECOMMISSIONED: &str = "built-in/agent-decommissioned";
-const AGENT_SUSPENDED: &str = "built-in/agent-suspended";
-const CONTAINED: &str = "built-in/contained";
-const RECOVERY_UNCONFIRMED: &str = "built-in/recovery-unconfirmed";
-const LINEAGE_TOO_WIDE: &str = "built-in/lineage-too-wide";
 /// Stands for the findings beyond the limit of an entry.
 pub(super) const MORE_FINDINGS: &str = "built-in/more-findings";
-/// The findings with which the ledger denies an event by itself.
-pub(crate) const BUILT_IN_DENIALS: [&str; 6] = [
-    AGENT_DECOMMISSIONED,
-    AGENT_SUSPENDED,
-    CONTAINED,
-    RECOVERY_UNCONFIRMED,
-    LINEAGE_TOO_WIDE,
-    SELF_TEST,
-];
 
 /// Decides on the next event. `agent` is the event's or its session's; `cover` holds the
 /// containments that cover the event. A rule's containment applies from the very next event.

@@ -155,7 +155,7 @@ pub(crate) fn write_activity(event: &v1::Event, decision: &v1::Decision, value: 
                 &decision.purpose_id
             };
             (
-                if is_unasked(event) {
+                if is_unasked(event) || decision.verdict() == Verdict::Unspecified {
                     "UNASKED"
                 } else if decision.awaits_confirmation() {
                     "CONFIRMATION"

@@ -45,7 +45,7 @@ fn each_seal_begins_a_new_session() {
             tenant_id: TENANT.to_owned(),
             session_id: sessions.last().unwrap().clone(),
             reason: "done".to_owned(),
-            force: false,
+            force: true,
         });
         world.command(&[RESPONDER], seal).unwrap();
 

@@ -162,6 +162,15 @@ pub struct CallReading {
     pub(crate) writing_needs: Vec<WritingNeed>,
 }
 
+impl CallReading {
+    /// Tags an agent's shell call with the audiences that it can write to, so that an approver sees them.
+    #[doc(hidden)]
+    pub fn tag_writing_scopes(&mut self, map: &ToolMap, agent: &str, apply_version: u32) {
+        let intent = &mut self.meaning.intent;
+        map.tag_writing_scopes(intent, &self.writing_needs, agent, apply_version);
+    }
+}
+
 /// The effects of a call, as its result shows them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CallEffects {

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use proofline_proto::{
     feature::Feature,
     outline::{WRITES_IF_APPROVED_TAG, WRITES_TAG},
-    v1::CallEffect,
+    v1::{ActionIntent, CallEffect},
 };
 
 use crate::{
-    CallReading, ToolMap,
+    ToolMap,
     program::{CommandPattern, Invocation, program_name},
 };
 
@@ -116,12 +116,15 @@ impl ToolMap {
         self.shell_token.0.iter().filter_map(need).collect()
     }
 
-    /// Tags an agent's shell call with the audiences that it can write to, so that an approver sees
-    /// them. Below apply version 7 an approver's program may not show them, so an approval counts only
-    /// for an audience whose program is in the call.
-    #[doc(hidden)]
-    pub fn tag_writing_scopes(&self, reading: &mut CallReading, agent: &str, apply_version: u32) {
-        let intent = &mut reading.meaning.intent;
+    /// Below apply version 7 an approver's program may not show the tags, so an approval counts only for
+    /// an audience whose program is in the call.
+    pub(crate) fn tag_writing_scopes(
+        &self,
+        intent: &mut ActionIntent,
+        needs: &[WritingNeed],
+        agent: &str,
+        apply_version: u32,
+    ) {
         let is_read = intent.outline.as_ref().is_some_and(|outline| {
             let mut steps = outline.steps.iter();
             !outline.cut
@@ -130,8 +133,8 @@ impl ToolMap {
         });
 
         let audiences = self.shell_audiences(agent);
-        let needs = reading.writing_needs.iter();
         let tags = needs
+            .iter()
             .filter(|it| audiences.contains(&it.audience))
             .filter_map(|need| {
                 if need.is_needed && is_read && !need.runs_unread_code {

@@ -195,8 +195,7 @@ impl IntentBuilder {
         if body.via == VIA_HOOK {
             let agent = session.attribution.agent.as_ref();
             let agent = agent.map_or("", |it| &it.agent_id);
-            maps.tools
-                .tag_writing_scopes(&mut reading, agent, maps.apply_version);
+            reading.tag_writing_scopes(&maps.tools, agent, maps.apply_version);
         }
 
         // Commit last, so that an invalid request binds nothing.

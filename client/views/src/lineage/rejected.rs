@@ -3,11 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anyhow::Result;
 use proofline_proto::{
+    logs,
     units::HOUR_NS,
     v1::{self, RejectionReason, entry_core::Body},
 };
-use proofline_verifier::LogEntry;
+use proofline_verifier::{AnswerSummary, LogEntry};
+
+use crate::{connection::Connection, error::unserved_log};
 
 /// When each session of a result was active.
 #[derive(Default)]
@@ -15,6 +19,7 @@ pub struct SessionSpans(BTreeMap<(String, String), Span>);
 
 struct Span {
     first_index: u64,
+    first_unix_ns: u64,
     last_unix_ns: u64,
 }
 
@@ -24,29 +29,59 @@ impl SessionSpans {
         let name = (place.tenant_id.clone(), place.session_id.clone());
         let span = self.0.entry(name).or_insert(Span {
             first_index: u64::MAX,
+            first_unix_ns: u64::MAX,
             last_unix_ns: 0,
         });
         span.first_index = span.first_index.min(entry.index.0);
+        span.first_unix_ns = span.first_unix_ns.min(entry.committed_unix_ns);
         span.last_unix_ns = span.last_unix_ns.max(entry.committed_unix_ns);
     }
 
-    /// Returns the query for the gaps of their tenants, from the first session to the end of `result`.
-    pub(super) fn query(&self, result: &proofline_verifier::AnswerSummary) -> v1::LineageQuestion {
+    /// Says so if such a rejection precedes the end of `result`. It takes the nodes' word, which can
+    /// only make a result incomplete.
+    pub async fn rejected_reports(
+        &self,
+        result: &AnswerSummary,
+        connection: &Connection,
+    ) -> Result<Option<String>> {
+        let Some(first) = self.0.values().min_by_key(|it| it.first_index) else {
+            return Ok(None);
+        };
         let tenants: BTreeSet<_> = self.0.keys().map(|(tenant, _)| tenant).collect();
-        let key =
+        let gaps =
             |tenant: &String| super::key(tenant, v1::Dimension::Kind, v1::EntryKind::Gap.label());
-        let first = self.0.values().map(|it| it.first_index).min();
+        let request = v1::CountKeysRequest {
+            keys: tenants.into_iter().map(gaps).collect(),
+            since_unix_ns: first.first_unix_ns,
+            list_rejections: true,
+        };
 
-        v1::LineageQuestion {
-            starts: tenants.into_iter().map(key).collect(),
-            from_index: first.unwrap_or(0).min(result.question.to.0),
-            to_index: result.question.to.0,
-            ..Default::default()
+        let end = result.question.to.0;
+        for log in logs::log_of(first.first_index)..=logs::log_of(end.saturating_sub(1)) {
+            let sent = connection.client.of_log(log).send(&request).await;
+            let listed = match sent.map_err(anyhow::Error::from) {
+                // The result says that it lacks this log.
+                Err(error) if unserved_log(&error).is_some() => continue,
+                listed => listed?,
+            };
+
+            for exact in &listed.rejections {
+                let entry = LogEntry::parse(exact)?;
+                if let Some(gap) = self.gap(&entry).filter(|_| entry.index.0 < end) {
+                    return Ok(Some(gap));
+                }
+            }
+            if !listed.are_rejections_whole && listed.counts.iter().any(|it| it.recent > 0) {
+                let gap = "the tenant has gaps that the node did not list, and they may be events \
+                           of these sessions";
+                return Ok(Some(gap.to_owned()));
+            }
         }
+        Ok(None)
     }
 
     /// Says what a result lacks, if the entry is such a rejection.
-    pub(super) fn gap(&self, entry: &LogEntry) -> Option<String> {
+    fn gap(&self, entry: &LogEntry) -> Option<String> {
         let Body::Rejection(rejection) = &entry.body else {
             return None;
         };

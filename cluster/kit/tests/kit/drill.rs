@@ -207,14 +207,10 @@ async fn help_queries_work_for_a_tenant_auditor() {
     let mut gateway = kit.collector("gateway").await;
     // What an agent names may try to move the reader's cursor.
     let mut events = does("night", "", "export");
-    events[0]
-        .attribution
-        .as_mut()
-        .unwrap()
-        .initiator
-        .as_mut()
-        .unwrap()
-        .issuer = "\u{202e}idp".to_owned();
+    for event in &mut events {
+        let initiator = event.attribution.as_mut().unwrap().initiator.as_mut();
+        initiator.unwrap().issuer = "\u{202e}idp".to_owned();
+    }
     append(&kit, &mut gateway, &events).await;
     let auditor = Responder::of(&kit).await;
     let questions = everyday_questions(&kit);

@@ -132,9 +132,8 @@ async fn containment_says_what_it_could_not_check() {
 
     // That role submits commands, and reads no session.
     let line = "contain suspend typo --tenant acme --reason x --signer rita=keys/rita.key.pem";
-    expect(
-        &kit.typed("courier", line),
-        0,
-        "could not check whether this id stops what you mean",
-    );
+    let contained = kit.typed("courier", line);
+    for unknown in ["this id stops what you mean", "work that it handed on"] {
+        expect(&contained, 4, &format!("could not check whether {unknown}"));
+    }
 }

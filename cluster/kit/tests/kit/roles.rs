@@ -626,7 +626,7 @@ async fn about_entries_of(kit: &Kit, identity: &str, tenant: &str) -> Vec<Called
     let mut browse = BrowseClient::new(kit.channel(0, identity));
     let counts = v1::CountKeysRequest {
         keys: vec![start.clone()],
-        since_unix_ns: 0,
+        ..Default::default()
     };
     let issuers = v1::FindIssuersRequest {
         tenant_id: tenant_id.clone(),

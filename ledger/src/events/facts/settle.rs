@@ -5,7 +5,7 @@ use proofline_proto::{feature::Feature, v1};
 use super::call_totals::CallTotalsRow;
 use super::intents::teaches_baseline;
 use super::{Observation, add};
-use crate::events::decision::BUILT_IN_DENIALS;
+use crate::events::denials::BUILT_IN_DENIALS;
 use crate::ids::EntryIndex;
 use crate::model::event::{facts_tenant, is_self_test, is_unasked, is_vouched_for};
 use crate::rules::Consequence;

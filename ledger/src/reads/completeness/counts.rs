@@ -7,7 +7,12 @@ use super::{
     reach::{committed, first_at},
 };
 use crate::crypto::hash::map_key;
+use crate::entry;
+use crate::ids::EntryIndex;
+use crate::index::entry_keys::ParsedEntry;
 use crate::storage::store::{Store, StoreFault};
+
+const REJECTIONS_MAX: usize = 10_000;
 
 /// Counts the entries of each key, as far as they are indexed.
 ///
@@ -19,26 +24,45 @@ pub fn count_keys(
 ) -> Result<v1::CountKeysResponse, StoreFault> {
     let size = KeyIndex::open(store)?.size();
     let since = first_at(store, request.since_unix_ns, size)?;
-    let count = |key: &v1::Key| {
+    let mut response = v1::CountKeysResponse {
+        size: size.0,
+        are_rejections_whole: request.list_rejections,
+        ..Default::default()
+    };
+
+    let mut budget = REJECTIONS_MAX;
+    for key in &request.keys {
         let mut list = KeyList::open(store, map_key(key.dimension(), &key.tenant_id, &key.value))?;
         let entries = list.position_of(size.0)?;
         let Some(last) = entries.checked_sub(1) else {
-            return Ok(v1::KeyCount::default());
+            response.counts.push(v1::KeyCount::default());
+            continue;
         };
-        let last_index = list.index(last)?;
-        Ok(v1::KeyCount {
+
+        let (last_index, first_recent) = (list.index(last)?, list.position_of(since)?);
+        response.counts.push(v1::KeyCount {
             entries,
-            recent: entries - list.position_of(since)?,
+            recent: entries - first_recent,
             last_index,
             last_unix_ns: committed(store, last_index)?,
-        })
-    };
-    Ok(v1::CountKeysResponse {
-        counts: request
-            .keys
-            .iter()
-            .map(count)
-            .collect::<Result<_, StoreFault>>()?,
-        size: size.0,
-    })
+        });
+
+        for position in (first_recent..entries).filter(|_| request.list_rejections) {
+            let Some(left) = budget.checked_sub(1) else {
+                response.are_rejections_whole = false;
+                break;
+            };
+            budget = left;
+            let exact = entry::entry(store, EntryIndex(list.index(position)?))?;
+            response
+                .rejections
+                .extend(exact.filter(|it| is_rejection(it)));
+        }
+    }
+    Ok(response)
+}
+
+fn is_rejection(exact: &[u8]) -> bool {
+    ParsedEntry::parse(exact.to_vec().into())
+        .is_some_and(|it| matches!(it.core.body, Some(v1::entry_core::Body::Rejection(_))))
 }

@@ -12,7 +12,7 @@ use proofline_proto::v1::{self, Dimension, EntryKind, Verdict};
 
 use super::indexes;
 use crate::crypto::hash::map_key;
-use crate::events::decision::BUILT_IN_DENIALS;
+use crate::events::denials::BUILT_IN_DENIALS;
 use crate::ids::TreeSize;
 use crate::index::entry_keys::ParsedEntry;
 use crate::index::entry_kinds::kinds_from;

@@ -11,7 +11,7 @@ use proofline_verifier::{
     AnswerExtent, Control, ControlRules, EntryKey, FileReport, HeldCheckpoint, Integrity,
     verify_evidence,
 };
-use proofline_views::lineage::{SessionSpans, rejected_reports};
+use proofline_views::lineage::SessionSpans;
 use proofline_views::{
     Connection,
     lineage::{QueryResult, Window, default_export_scope, walk_of},
@@ -234,7 +234,7 @@ pub(crate) async fn export(
     // A file with the whole window has the rejections too.
     let mut rejected = None;
     if !question.starts.is_empty() {
-        rejected = rejected_reports(&sessions, &summary, &arguments.purpose, connection).await?;
+        rejected = sessions.rejected_reports(&summary, connection).await?;
         text.extend(rejected.iter().map(|it| format!("INCOMPLETE: {it}\n")));
     }
 
