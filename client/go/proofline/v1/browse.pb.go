@@ -529,11 +529,12 @@ func (x *SessionOverview) GetVantages() []Vantage {
 }
 
 type CountKeysRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keys          []*Key                 `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"` // 1..=1000
-	SinceUnixNs   uint64                 `protobuf:"fixed64,2,opt,name=since_unix_ns,json=sinceUnixNs,proto3" json:"since_unix_ns,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Keys           []*Key                 `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"` // 1..=1000
+	SinceUnixNs    uint64                 `protobuf:"fixed64,2,opt,name=since_unix_ns,json=sinceUnixNs,proto3" json:"since_unix_ns,omitempty"`
+	ListRejections bool                   `protobuf:"varint,3,opt,name=list_rejections,json=listRejections,proto3" json:"list_rejections,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CountKeysRequest) Reset() {
@@ -580,12 +581,21 @@ func (x *CountKeysRequest) GetSinceUnixNs() uint64 {
 	return 0
 }
 
+func (x *CountKeysRequest) GetListRejections() bool {
+	if x != nil {
+		return x.ListRejections
+	}
+	return false
+}
+
 type CountKeysResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Counts        []*KeyCount            `protobuf:"bytes,1,rep,name=counts,proto3" json:"counts,omitempty"` // in the order of the request
-	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`    // number of entries that the response covers
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Counts             []*KeyCount            `protobuf:"bytes,1,rep,name=counts,proto3" json:"counts,omitempty"`                                                      // in the order of the request
+	Size               uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`                                                         // number of entries that the response covers
+	Rejections         [][]byte               `protobuf:"bytes,3,rep,name=rejections,proto3" json:"rejections,omitempty"`                                              // with `list_rejections`: those among the recent entries, as exact bytes
+	AreRejectionsWhole bool                   `protobuf:"varint,4,opt,name=are_rejections_whole,json=areRejectionsWhole,proto3" json:"are_rejections_whole,omitempty"` // it has looked at every recent entry; it looks at 10,000
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *CountKeysResponse) Reset() {
@@ -630,6 +640,20 @@ func (x *CountKeysResponse) GetSize() uint64 {
 		return x.Size
 	}
 	return 0
+}
+
+func (x *CountKeysResponse) GetRejections() [][]byte {
+	if x != nil {
+		return x.Rejections
+	}
+	return nil
+}
+
+func (x *CountKeysResponse) GetAreRejectionsWhole() bool {
+	if x != nil {
+		return x.AreRejectionsWhole
+	}
+	return false
 }
 
 type KeyCount struct {
@@ -1155,13 +1179,18 @@ const file_proofline_v1_browse_proto_rawDesc = "" +
 	"\n" +
 	"unresolved\x18\b \x01(\x04R\n" +
 	"unresolved\x121\n" +
-	"\bvantages\x18\t \x03(\x0e2\x15.proofline.v1.VantageR\bvantages\"]\n" +
+	"\bvantages\x18\t \x03(\x0e2\x15.proofline.v1.VantageR\bvantages\"\x86\x01\n" +
 	"\x10CountKeysRequest\x12%\n" +
 	"\x04keys\x18\x01 \x03(\v2\x11.proofline.v1.KeyR\x04keys\x12\"\n" +
-	"\rsince_unix_ns\x18\x02 \x01(\x06R\vsinceUnixNs\"W\n" +
+	"\rsince_unix_ns\x18\x02 \x01(\x06R\vsinceUnixNs\x12'\n" +
+	"\x0flist_rejections\x18\x03 \x01(\bR\x0elistRejections\"\xa9\x01\n" +
 	"\x11CountKeysResponse\x12.\n" +
 	"\x06counts\x18\x01 \x03(\v2\x16.proofline.v1.KeyCountR\x06counts\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"}\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x1e\n" +
+	"\n" +
+	"rejections\x18\x03 \x03(\fR\n" +
+	"rejections\x120\n" +
+	"\x14are_rejections_whole\x18\x04 \x01(\bR\x12areRejectionsWhole\"}\n" +
 	"\bKeyCount\x12\x18\n" +
 	"\aentries\x18\x01 \x01(\x04R\aentries\x12\x16\n" +
 	"\x06recent\x18\x02 \x01(\x04R\x06recent\x12\x1d\n" +

@@ -451,7 +451,7 @@ const (
 	RejectionReason_REJECTION_REASON_TENANT_OUT_OF_SCOPE  RejectionReason = 4
 	RejectionReason_REJECTION_REASON_AGENT_OUT_OF_SCOPE   RejectionReason = 5
 	RejectionReason_REJECTION_REASON_VANTAGE_OUT_OF_SCOPE RejectionReason = 6
-	RejectionReason_REJECTION_REASON_SESSION_MISMATCH     RejectionReason = 7 // agent, initiator or parent differs from the session's first entry. From apply version 7 only for a request for a verdict
+	RejectionReason_REJECTION_REASON_SESSION_MISMATCH     RejectionReason = 7 // agent, initiator or parent differs from the session's first entry. Since version 7 only for a request for a verdict, or a sign-in
 	RejectionReason_REJECTION_REASON_SESSION_SEALED       RejectionReason = 8
 	RejectionReason_REJECTION_REASON_SESSION_CYCLE        RejectionReason = 9
 	RejectionReason_REJECTION_REASON_SESSION_TOO_DEEP     RejectionReason = 10

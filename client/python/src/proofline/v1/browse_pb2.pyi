@@ -101,20 +101,26 @@ class SessionOverview(_message.Message):
     def __init__(self, session: _Optional[_Union[_api_pb2.SessionSummary, _Mapping]] = ..., first_unix_ns: _Optional[int] = ..., last_unix_ns: _Optional[int] = ..., partial: bool = ..., purpose: _Optional[str] = ..., outcome: _Optional[_Union[_event_pb2.OutcomeStatus, str]] = ..., refused: _Optional[int] = ..., unresolved: _Optional[int] = ..., vantages: _Optional[_Iterable[_Union[_event_pb2.Vantage, str]]] = ...) -> None: ...
 
 class CountKeysRequest(_message.Message):
-    __slots__ = ("keys", "since_unix_ns")
+    __slots__ = ("keys", "since_unix_ns", "list_rejections")
     KEYS_FIELD_NUMBER: _ClassVar[int]
     SINCE_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    LIST_REJECTIONS_FIELD_NUMBER: _ClassVar[int]
     keys: _containers.RepeatedCompositeFieldContainer[_completeness_pb2.Key]
     since_unix_ns: int
-    def __init__(self, keys: _Optional[_Iterable[_Union[_completeness_pb2.Key, _Mapping]]] = ..., since_unix_ns: _Optional[int] = ...) -> None: ...
+    list_rejections: bool
+    def __init__(self, keys: _Optional[_Iterable[_Union[_completeness_pb2.Key, _Mapping]]] = ..., since_unix_ns: _Optional[int] = ..., list_rejections: bool = ...) -> None: ...
 
 class CountKeysResponse(_message.Message):
-    __slots__ = ("counts", "size")
+    __slots__ = ("counts", "size", "rejections", "are_rejections_whole")
     COUNTS_FIELD_NUMBER: _ClassVar[int]
     SIZE_FIELD_NUMBER: _ClassVar[int]
+    REJECTIONS_FIELD_NUMBER: _ClassVar[int]
+    ARE_REJECTIONS_WHOLE_FIELD_NUMBER: _ClassVar[int]
     counts: _containers.RepeatedCompositeFieldContainer[KeyCount]
     size: int
-    def __init__(self, counts: _Optional[_Iterable[_Union[KeyCount, _Mapping]]] = ..., size: _Optional[int] = ...) -> None: ...
+    rejections: _containers.RepeatedScalarFieldContainer[bytes]
+    are_rejections_whole: bool
+    def __init__(self, counts: _Optional[_Iterable[_Union[KeyCount, _Mapping]]] = ..., size: _Optional[int] = ..., rejections: _Optional[_Iterable[bytes]] = ..., are_rejections_whole: bool = ...) -> None: ...
 
 class KeyCount(_message.Message):
     __slots__ = ("entries", "recent", "last_index", "last_unix_ns")
