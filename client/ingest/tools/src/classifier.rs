@@ -28,7 +28,7 @@ use crate::{
     target::{CallTargets, TargetFinder},
     verbs::verb_by_name,
     workspace::Workspace,
-    writing_scope::WritingNeed,
+    writing_scope::{self, WritingNeed},
 };
 
 pub use crate::outline::UNREADABLE;
@@ -167,7 +167,8 @@ impl CallReading {
     #[doc(hidden)]
     pub fn tag_writing_scopes(&mut self, map: &ToolMap, agent: &str, apply_version: u32) {
         let intent = &mut self.meaning.intent;
-        map.tag_writing_scopes(intent, &self.writing_needs, agent, apply_version);
+        let audiences = map.shell_audiences(agent);
+        writing_scope::tag(intent, &self.writing_needs, &audiences, apply_version);
     }
 }
 

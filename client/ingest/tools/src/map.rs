@@ -13,6 +13,7 @@ use crate::{
     spec::ToolSpec,
     token::{ShellPolicies, TokenPolicy},
     workspace::Workspace,
+    writing_scope::WritingNeed,
 };
 
 /// What shell commands do.
@@ -389,6 +390,13 @@ impl ToolMap {
     #[must_use]
     pub fn has_shell_tokens(&self) -> bool {
         !self.shell_token.0.is_empty()
+    }
+
+    pub(crate) fn writing_needs(&self) -> Vec<WritingNeed> {
+        let policies = self.shell_token.0.iter();
+        policies
+            .filter_map(|(audience, it)| Some(WritingNeed::new(audience, it.writers.clone()?)))
+            .collect()
     }
 
     /// Returns the audiences for which an agent's shell gets tokens.

@@ -11,10 +11,7 @@ use proofline_proto::{
     v1::{ActionIntent, CallEffect},
 };
 
-use crate::{
-    ToolMap,
-    program::{CommandPattern, Invocation, program_name},
-};
+use crate::program::{CommandPattern, Invocation, program_name};
 
 /// These start no program, apart from one in their own words, which is read like any other.
 const INERT_PROGRAMS: [&str; 31] = [
@@ -72,6 +69,15 @@ impl Writers {
 }
 
 impl WritingNeed {
+    pub(crate) fn new(audience: &str, writers: Arc<Writers>) -> Self {
+        Self {
+            audience: audience.to_owned(),
+            writers,
+            is_needed: false,
+            runs_unread_code: false,
+        }
+    }
+
     /// Takes a command of the line: its program as written, and the effect of its step.
     pub(crate) fn add(&mut self, program: &str, invocation: &Invocation<'_>, effect: CallEffect) {
         use CallEffect::{
@@ -103,49 +109,34 @@ impl WritingNeed {
     }
 }
 
-impl ToolMap {
-    pub(crate) fn writing_needs(&self) -> Vec<WritingNeed> {
-        let need = |(audience, policy): (&String, &crate::token::ShellPolicy)| {
-            Some(WritingNeed {
-                audience: audience.clone(),
-                writers: policy.writers.clone()?,
-                is_needed: false,
-                runs_unread_code: false,
-            })
-        };
-        self.shell_token.0.iter().filter_map(need).collect()
-    }
+/// Tags a shell call with those of its agent's `audiences` that it can write to. Below apply version 7 an
+/// approver's program may not show the tags, so an approval counts only for an audience whose program is
+/// in the call.
+pub(crate) fn tag(
+    intent: &mut ActionIntent,
+    needs: &[WritingNeed],
+    audiences: &[String],
+    apply_version: u32,
+) {
+    let is_read = intent.outline.as_ref().is_some_and(|outline| {
+        let mut steps = outline.steps.iter();
+        !outline.cut
+            && !outline.unparsed
+            && steps.all(|it| it.effect() != CallEffect::NotUnderstood)
+    });
 
-    /// Below apply version 7 an approver's program may not show the tags, so an approval counts only for
-    /// an audience whose program is in the call.
-    pub(crate) fn tag_writing_scopes(
-        &self,
-        intent: &mut ActionIntent,
-        needs: &[WritingNeed],
-        agent: &str,
-        apply_version: u32,
-    ) {
-        let is_read = intent.outline.as_ref().is_some_and(|outline| {
-            let mut steps = outline.steps.iter();
-            !outline.cut
-                && !outline.unparsed
-                && steps.all(|it| it.effect() != CallEffect::NotUnderstood)
+    let tags = needs
+        .iter()
+        .filter(|it| audiences.contains(&it.audience))
+        .filter_map(|need| {
+            if need.is_needed && is_read && !need.runs_unread_code {
+                Some(format!("{WRITES_TAG}{}", need.audience))
+            } else {
+                (need.is_needed || Feature::RunningCalls.is_in(apply_version))
+                    .then(|| format!("{WRITES_IF_APPROVED_TAG}{}", need.audience))
+            }
         });
-
-        let audiences = self.shell_audiences(agent);
-        let tags = needs
-            .iter()
-            .filter(|it| audiences.contains(&it.audience))
-            .filter_map(|need| {
-                if need.is_needed && is_read && !need.runs_unread_code {
-                    Some(format!("{WRITES_TAG}{}", need.audience))
-                } else {
-                    (need.is_needed || Feature::RunningCalls.is_in(apply_version))
-                        .then(|| format!("{WRITES_IF_APPROVED_TAG}{}", need.audience))
-                }
-            });
-        if let Some(shell) = intent.resources.first_mut() {
-            shell.tags.extend(tags);
-        }
+    if let Some(shell) = intent.resources.first_mut() {
+        shell.tags.extend(tags);
     }
 }

@@ -77,10 +77,14 @@ impl<'a> Responder<'a> {
         }
     }
 
-    fn types(&self, line: &str) -> Output {
+    fn tries(&self, line: &str) -> Output {
         self.commands.set(self.commands.get() + 1);
         let words: Vec<&str> = line.split(' ').chain(["--tenant", TENANT]).collect();
-        let output = self.kit.run("night-shift", &words);
+        self.kit.run("night-shift", &words)
+    }
+
+    fn types(&self, line: &str) -> Output {
+        let output = self.tries(line);
         assert!(output.status.success(), "{line}: {}", told(&output));
         output
     }
@@ -159,7 +163,10 @@ async fn alert_to_evidence_takes_eight_commands() {
             rejected.first_index + 1
         ),
     );
-    let scope = rita.asks("incident scope inc-901");
+    // The rejected events say that a call ran, and no result has them.
+    let scope = rita.tries("incident scope inc-901 --output json");
+    expect(&scope, 4, "after the seal of its session");
+    let scope: Value = serde_json::from_slice(&scope.stdout).unwrap();
     assert_eq!(
         scope["reached"]["session"],
         json!(["night", "night-helper"]),
@@ -171,7 +178,7 @@ async fn alert_to_evidence_takes_eight_commands() {
     );
     rita.types(
         "evidence export --session night --direction down --purpose inc-901 --out \
-         night.evidence.zip",
+         night.evidence.zip --allow-incomplete",
     );
 
     // There is no terminal, so there is no prompt.

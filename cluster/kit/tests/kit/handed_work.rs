@@ -141,9 +141,19 @@ async fn append(
 fn contain(kit: &Kit, session: &str) -> BTreeSet<String> {
     let signer = kit.signer("rita");
     let terms = ["--tenant", "acme", "--reason", "test", "--signer", &signer];
-    let ran = kit.proofline(&[&["-o", "json", "contain", "revoke", session], &terms[..]].concat());
+    let mut ran =
+        kit.proofline(&[&["-o", "json", "contain", "revoke", session], &terms[..]].concat());
 
-    let report: Value = serde_json::from_str(&ran.stdout).unwrap();
+    let mut report: Value = serde_json::from_str(&ran.stdout).unwrap();
+
+    // Its search has ten seconds, and then leaves the question to `contain effect`.
+    if report["continuing_sessions"].is_null() {
+        assert_eq!(ran.exit_code, 4);
+        let id = report["containment"]["containment_id"].as_str().unwrap();
+        ran = kit.proofline(&["-o", "json", "contain", "effect", id, "--tenant", "acme"]);
+        report = serde_json::from_str(&ran.stdout).unwrap();
+    }
+
     let named: BTreeSet<String> =
         serde_json::from_value(report["continuing_sessions"].clone()).expect(&ran.stdout);
     assert_eq!(ran.exit_code, if named.is_empty() { 0 } else { 4 });

@@ -311,7 +311,7 @@ pub fn activity_of(entry: &LogEntry) -> Option<String> {
         return Some(format!("OTHER\n{agent}\n\n"));
     };
 
-    let class = if is_unasked(event) {
+    let class = if is_unasked(event) || decision.verdict() == v1::Verdict::Unspecified {
         "UNASKED"
     } else if decision.awaits_confirmation() {
         "CONFIRMATION"

@@ -50,8 +50,8 @@ async fn approval_of_a_push_ends_with_the_next_commit() {
         kit.approve(&json!({ "index": index }));
         shown
     };
-    git("init -b topic shop");
-    let push = "git push --force origin topic";
+    git("init -b main shop");
+    let push = "git push origin main";
 
     let first = commit();
     assert!(is_held(push));

@@ -230,10 +230,17 @@ async fn ticket_goes_only_to_a_guard_that_asks_for_an_allowed_call() {
     .await;
 }
 
+/// Returns a call for which the agent cannot ask its own user.
+fn unattended(session: &str, id: &str, command: &str) -> Value {
+    let mode = json!({ "permission_mode": "bypassPermissions" });
+    with(call(session, id, command), &mode)
+}
+
 impl Site {
     /// Has a second person approve a held command. Returns the request, and what it showed them.
     async fn approve(&self, session: &str, command: &str) -> (String, String) {
-        assert_eq!(self.begin(0, &call(session, "held", command)).await, None);
+        let held = unattended(session, "held", command);
+        assert_eq!(self.begin(0, &held).await, None);
         let pending = self.kit.of_tenant(&["approval", "list"]);
         let index = pending["approvals"][0]["intent_index"].as_str().unwrap();
 
@@ -245,7 +252,7 @@ impl Site {
     }
 
     async fn scope_of(&self, session: &str, command: &str) -> Value {
-        let ticket = self.begin(0, &call(session, command, command)).await;
+        let ticket = self.begin(0, &unattended(session, command, command)).await;
         self.exchange(1, &ticket.unwrap(), "vault").await.unwrap()["scope"].take()
     }
 }
