@@ -3,13 +3,11 @@
 pub(crate) mod blast_radius;
 pub(super) mod filter;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crate::arguments::seconds;
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use proofline_client::Reason;
-use proofline_client::SessionName;
+use proofline_client::{Reason, SessionName};
 use proofline_proto::{
     logs,
     v1::{self, command::Action},
@@ -22,9 +20,14 @@ use proofline_views::{
     session::{Session, WatchReport, WatchStatus, seal_warning},
 };
 
-use super::{approval::READ_MAX, findings::FindingCounts, signing::submit, suggestion};
+use super::{
+    approval::READ_MAX,
+    findings::FindingCounts,
+    signing::{Prepared, refused_as},
+    suggestion,
+};
 use crate::{
-    arguments::SigningArguments,
+    arguments::{SigningArguments, seconds},
     output::{CommandOutput, EntryRow, entry_table, facts, transcript, whole_lines},
 };
 
@@ -157,16 +160,14 @@ async fn seal_when_idle(
     signing: &SigningArguments,
     connection: &Connection,
 ) -> Result<CommandOutput> {
-    let deadline = std::time::Instant::now() + wait;
+    let seal = Prepared::new(Action::SealSession(seal), signing, connection).await?;
+    let deadline = Instant::now() + wait;
     let mut notice = Some("waiting for the outcomes of the session's open calls");
     loop {
-        let submitted = submit(Action::SealSession(seal.clone()), signing, connection).await;
-        let reason = submitted
-            .as_ref()
-            .err()
-            .and_then(super::signing::refused_as);
-        if reason != Some(Reason::OpenCalls) || std::time::Instant::now() >= deadline {
-            return submitted;
+        let submitted = seal.submit(signing, connection).await;
+        let reason = submitted.as_ref().err().and_then(refused_as);
+        if reason != Some(Reason::OpenCalls) || Instant::now() >= deadline {
+            return Ok(submitted?.into());
         }
 
         if let Some(notice) = notice.take() {

@@ -111,41 +111,70 @@ pub(super) async fn sign_and_submit(
     signing: &SigningArguments,
     connection: &Connection,
 ) -> Result<Submission> {
-    let action = names::private_action(action, connection).await?;
-    if let Some(target) = target_of(&action) {
-        errln!("target: {}", escape(&target));
+    let prepared = Prepared::new(action, signing, connection).await?;
+    prepared.submit(signing, connection).await
+}
+
+/// An action that its signers have been shown, with their opened keys.
+pub(super) struct Prepared {
+    action: Action,
+    signatories: Vec<Signatory>,
+}
+
+impl Prepared {
+    pub(super) async fn new(
+        action: Action,
+        signing: &SigningArguments,
+        connection: &Connection,
+    ) -> Result<Self> {
+        let action = names::private_action(action, connection).await?;
+        if let Some(target) = target_of(&action) {
+            errln!("target: {}", escape(&target));
+        }
+
+        err!("{}", release_text(&action, connection).await);
+
+        let (role, needed) = command_authority(&action);
+        let signatories = signatories_for(role, needed, signing, connection)?;
+        if signing.sign_to.is_some() {
+            // Signing also works offline, for the newest log that the profile knows.
+            drop(connection.with_short_timeout().client.learn_logs().await);
+        }
+
+        Ok(Self {
+            action,
+            signatories,
+        })
     }
 
-    err!("{}", release_text(&action, connection).await);
-
-    let (role, needed) = command_authority(&action);
-    let signatories = signatories_for(role, needed, signing, connection)?;
-    if signing.sign_to.is_some() {
-        // Signing also works offline, for the newest log that the profile knows.
-        drop(connection.with_short_timeout().client.learn_logs().await);
-    }
-
-    loop {
-        let logs = connection.client.known_logs();
-        let result = submit_for(
-            logs.newest_origin(),
-            action.clone(),
-            &signatories,
-            signing,
-            connection,
-        )
-        .await;
-
-        // A command is signed for one log. If a successor began meanwhile, sign it again for that
-        // one.
-        let is_refused = result.as_ref().is_err_and(|error| {
-            matches!(
-                error.downcast_ref(),
-                Some(CommandError::Call(CallError::Refused(_)))
+    pub(super) async fn submit(
+        &self,
+        signing: &SigningArguments,
+        connection: &Connection,
+    ) -> Result<Submission> {
+        loop {
+            let logs = connection.client.known_logs();
+            let result = submit_for(
+                logs.newest_origin(),
+                self.action.clone(),
+                &self.signatories,
+                signing,
+                connection,
             )
-        });
-        if !is_refused || connection.client.known_logs().newest_origin() == logs.newest_origin() {
-            return result;
+            .await;
+
+            // A command is signed for one log. If a successor began meanwhile, sign it again for that
+            // one.
+            let is_refused = result.as_ref().is_err_and(|error| {
+                matches!(
+                    error.downcast_ref(),
+                    Some(CommandError::Call(CallError::Refused(_)))
+                )
+            });
+            if !is_refused || connection.client.known_logs().newest_origin() == logs.newest_origin()
+            {
+                return result;
+            }
         }
     }
 }

@@ -71,8 +71,8 @@ pub(crate) struct EvidenceArguments {
     /// Also write a file without entries, which proves that there are none
     #[arg(long)]
     pub(crate) empty_is_fine: bool,
-    /// End with exit code 0 even if a figure is not proven
-    #[arg(long, requires = "control")]
+    /// End with exit code 0 even if the file is incomplete, or a figure is not proven
+    #[arg(long)]
     pub(crate) allow_incomplete: bool,
     /// Checkpoint that the reader has: the file then also proves that the log has only grown since
     #[arg(long, value_name = "CHECKPOINT")]
@@ -196,7 +196,7 @@ pub(crate) async fn export(
     });
     let name = order.out.display().to_string();
     let mut sessions = SessionSpans::default();
-    let report = verify_evidence(
+    let mut report = verify_evidence(
         &bytes,
         &connection
             .policy_for(&checkpoint)
@@ -205,6 +205,9 @@ pub(crate) async fn export(
         held.as_ref(),
         &mut |page| page.entries().for_each(|it| sessions.add(it)),
     );
+    if arguments.allow_incomplete {
+        report.allow_incomplete();
+    }
     let checked = FileReport {
         file: name.clone(),
         report,
@@ -268,7 +271,7 @@ pub(crate) async fn export(
     let output = held.end(CommandOutput::new(text, export), &checked);
     let output = match undecided {
         Some(error) => output.with_error(error),
-        None if output.exit == Exit::Done => output.with_exit(exit),
+        None if output.exit == Exit::Done && !arguments.allow_incomplete => output.with_exit(exit),
         None => output,
     };
     Ok((output, checked.report.integrity()))

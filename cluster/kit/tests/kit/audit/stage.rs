@@ -104,8 +104,9 @@ impl Stage {
             .map(|name| format!(" --signer {name}=./keys/{name}.key.pem"))
             .collect();
         let output = self.run("admin", &format!("{line}{signers} --output json"));
-        expect(&output, 0, "");
-        let result: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let result: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        let is_partial = result["continuing_sessions"].get(0).is_some();
+        expect(&output, if is_partial { 4 } else { 0 }, "");
         result["index"]
             .as_str()
             .map_or(0, |index| index.parse().unwrap())

@@ -251,7 +251,9 @@ async fn walk_that_its_limit_cuts_says_where() {
         "incomplete",
     );
 
-    scene.sign("rita", "contain suspend top --reason test");
+    let contained =
+        scene.run("contain suspend top --reason test --signer rita=./keys/rita.key.pem");
+    expect(&contained, 4, "whether work that it handed on continues");
     assert_eq!(scene.pack().table("containments", "reach"), ["at least"]);
 }
 

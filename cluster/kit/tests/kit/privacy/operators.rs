@@ -176,7 +176,9 @@ fn rules_check_refuses_addresses() {
     );
     let expected =
         json!([{ "line": 2, "address": DANA }, { "line": 2, "address": "*@evil.example" }]);
-    ledger.sh("proofline event propose $gateway --session s --agent a --subject u --tool t");
+    ledger.sh(&format!(
+        "proofline event propose $gateway --session s --agent a --subject {DANA} --tool t"
+    ));
     let (succeeded, output, errors) = ledger.try_sh("proofline -o json rules check rules.cedar");
     let document: serde_json::Value = serde_json::from_str(&output).unwrap();
     assert_eq!((succeeded, &document["addresses"]), (false, &expected));

@@ -229,9 +229,10 @@ async fn rejected_outcome_is_an_error() {
         let request = json!({ "id": tool, "session": tool, "tool": tool, "timeout_ms": 30_000 });
         let (_, answer) = relayed.call("POST", "/v1/ask", &request).await;
         assert_eq!(answer["go"], may_run, "{answer}");
-        relayed
-            .kit
-            .sign("rita", &["session", "seal", tool, "--reason", "over"]);
+        relayed.kit.sign(
+            "rita",
+            &["session", "seal", tool, "--reason", "over", "--force"],
+        );
 
         let report = json!({ "status": "succeeded" });
         let path = format!("/v1/ask/{tool}/outcome?wait=1");

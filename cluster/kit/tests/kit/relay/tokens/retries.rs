@@ -187,10 +187,21 @@ async fn every_kind_of_stop_reaches_a_retry_on_either_relay() {
             .replace("PERSON", &person)
             .replace("PARENT", &parent);
         let words: Vec<_> = command.split(' ').chain(["--reason", "odd"]).collect();
-        site.kit.sign(signer, &words);
+        let signer = site.kit.signer(signer);
+        let terms = ["--tenant", "acme", "--signer", &signer];
+        let ran = site.kit.proofline(&[&words[..], &terms].concat());
+
+        // The containment of a token leaves its session running, and says so.
+        let is_token = command.contains("credential");
+        assert_eq!(
+            ran.exit_code,
+            if is_token { 4 } else { 0 },
+            "{}",
+            ran.stderr
+        );
 
         let retry = site.ask(0, &request).await;
-        if command.contains("credential") {
+        if is_token {
             assert_no_token(&retry, "contained");
         } else {
             super::assert_refused(&retry, "was stopped");

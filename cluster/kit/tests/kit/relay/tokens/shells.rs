@@ -232,7 +232,7 @@ async fn ticket_goes_only_to_a_guard_that_asks_for_an_allowed_call() {
 
 /// Returns a call for which the agent cannot ask its own user.
 fn unattended(session: &str, id: &str, command: &str) -> Value {
-    let mode = json!({ "permission_mode": "bypassPermissions" });
+    let mode = json!({ "permission_mode": "dontAsk" });
     with(call(session, id, command), &mode)
 }
 
