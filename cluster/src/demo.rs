@@ -501,6 +501,7 @@ impl Demo {
         );
         self.cluster.start_all().await?;
         replay::register(&self.admin).await?;
+        Gateway::exempt(&self.admin).await?;
 
         self.admin
             .activate(

@@ -62,6 +62,19 @@ impl Gateway {
             .await
     }
 
+    /// Exempts the collector from the activated tool maps, since it states its intents itself.
+    pub(super) async fn exempt(admin: &Admin) -> Result<EntryIndex> {
+        let exemption = v1::SetMapExemption {
+            tenant_id: TENANT.to_owned(),
+            collector_id: COLLECTOR.to_owned(),
+            exempt: true,
+            reason: "it has its own tool maps".to_owned(),
+        };
+        admin
+            .submit(&["alice"], Action::SetMapExemption(exemption))
+            .await
+    }
+
     pub(super) fn open(plan: &Plan, work: &Path) -> Result<Self> {
         let client = Client::connect(
             &Profile::load(&plan.profile(COLLECTOR))?,

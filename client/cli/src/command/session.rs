@@ -196,12 +196,13 @@ async fn list(
             entries_in_words(TreeSize(size))
         )
     }));
-    if list.sessions.is_empty() && filter.is_none() {
+    let is_empty = list.sessions.is_empty() && !connection.is_incomplete();
+    if is_empty && filter.is_none() {
         notes.push(format!(
             "tenant \"{}\" has no sessions in this log. Check that it is spelled right",
             escape(tenant)
         ));
-    } else if list.sessions.is_empty() {
+    } else if is_empty {
         suggestion::warn_of_unknown_tenant(tenant, connection).await;
     }
     if !list.is_whole {

@@ -15,7 +15,11 @@ use crate::{connection::Connection, error::unserved_log};
 
 /// When each session of a result was active.
 #[derive(Default)]
-pub struct SessionSpans(BTreeMap<(String, String), Span>);
+pub struct SessionSpans {
+    spans: BTreeMap<(String, String), Span>,
+    /// The rejections that the result lists itself, as a review of coverage does.
+    listed: BTreeSet<u64>,
+}
 
 struct Span {
     first_index: u64,
@@ -25,9 +29,13 @@ struct Span {
 
 impl SessionSpans {
     pub fn add(&mut self, entry: &LogEntry) {
+        if matches!(entry.body, Body::Rejection(_)) {
+            self.listed.insert(entry.index.0);
+        }
+
         let Some(place) = &entry.session else { return };
         let name = (place.tenant_id.clone(), place.session_id.clone());
-        let span = self.0.entry(name).or_insert(Span {
+        let span = self.spans.entry(name).or_insert(Span {
             first_index: u64::MAX,
             first_unix_ns: u64::MAX,
             last_unix_ns: 0,
@@ -44,10 +52,10 @@ impl SessionSpans {
         result: &AnswerSummary,
         connection: &Connection,
     ) -> Result<Option<String>> {
-        let Some(first) = self.0.values().min_by_key(|it| it.first_index) else {
+        let Some(first) = self.spans.values().min_by_key(|it| it.first_index) else {
             return Ok(None);
         };
-        let tenants: BTreeSet<_> = self.0.keys().map(|(tenant, _)| tenant).collect();
+        let tenants: BTreeSet<_> = self.spans.keys().map(|(tenant, _)| tenant).collect();
         let gaps =
             |tenant: &String| super::key(tenant, v1::Dimension::Kind, v1::EntryKind::Gap.label());
         let request = v1::CountKeysRequest {
@@ -67,7 +75,8 @@ impl SessionSpans {
 
             for exact in &listed.rejections {
                 let entry = LogEntry::parse(exact)?;
-                if let Some(gap) = self.gap(&entry).filter(|_| entry.index.0 < end) {
+                let is_left_out = entry.index.0 < end && !self.listed.contains(&entry.index.0);
+                if let Some(gap) = self.gap(&entry).filter(|_| is_left_out) {
                     return Ok(Some(gap));
                 }
             }
@@ -94,7 +103,7 @@ impl SessionSpans {
 
         match rejection.reason() {
             RejectionReason::SessionSealed => {
-                let is_own = self.0.contains_key(&(tenant.clone(), session.clone()));
+                let is_own = self.spans.contains_key(&(tenant.clone(), session.clone()));
                 is_own.then(|| {
                     format!(
                         "entry {} rejected an event after the seal of its session",
@@ -104,7 +113,7 @@ impl SessionSpans {
             }
             // From apply version 7 it names its session, and was only a request.
             RejectionReason::SessionMismatch if session.is_empty() => {
-                self.0.iter().any(was_active).then(|| {
+                self.spans.iter().any(was_active).then(|| {
                     format!(
                         "entry {} rejected an event for naming another person or agent than its \
                          session, which may be one of these",

@@ -35,7 +35,9 @@ fn assert_same_answer(what: &str, arguments: impl Fn(&mut Command) -> &mut Comma
 
     // Each dry run digests a call's arguments with a key of its own.
     let [old, new] = [old, new].map(without_digests);
-    assert_says_as_much_except(&old, &new, &["action_digest"], what);
+
+    // From apply version 7, a rule that fails to evaluate stops the call.
+    assert_says_as_much_except(&old, &new, &["action_digest", "on_error"], what);
 }
 
 /// Removes the digest from each resource such as `command:git push #0b2ef6bb9e528efe`.

@@ -166,12 +166,18 @@ impl StoredCluster {
     }
 }
 
-/// Whether the log grows by this question under any apply version, because it reads content or looks
-/// for waiting erasures. These come last, so that the others are about the same log.
+/// Whether the log grows by this question under any apply version, because it reads content, or looks
+/// for waiting erasures or work that continues. These come last, so that the others are about the
+/// same log.
 fn is_always_recorded(question: &str) -> bool {
-    ["hold list", "payload erasure", "session show"]
-        .iter()
-        .any(|words| question.starts_with(words))
+    [
+        "containment effect",
+        "hold list",
+        "payload erasure",
+        "session show",
+    ]
+    .iter()
+    .any(|words| question.starts_with(words))
 }
 
 /// Returns what `new` fails to say of what `old` said to the same question.

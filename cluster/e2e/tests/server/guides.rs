@@ -232,8 +232,9 @@ macro_rules! guides {
             let pages = fs::read_dir(in_checkout("docs/guides")).unwrap().map(|page| page.unwrap().file_name().into_string().unwrap());
             // A generated page only forwards a link that a release prints.
             let pages = pages.filter(|page| !read(&format!("docs/guides/{page}")).starts_with("<!-- Generated"));
-            // The suites `frameworks` and `shell-tokens` run the examples of these.
-            let pages = pages.filter(|page| page != "guard-a-framework.md" && page != "shell-tokens.md");
+            // The suites `gateways`, `frameworks` and `shell-tokens` run the examples of these.
+            let elsewhere = ["connect-a-gateway.md", "guard-a-framework.md", "shell-tokens.md"];
+            let pages = pages.filter(|page| !elsewhere.contains(&page.as_str()));
             assert_eq!(pages.collect::<BTreeSet<_>>(), [$(stringify!($name).replace('_', "-") + ".md"),*].into());
         }
     };

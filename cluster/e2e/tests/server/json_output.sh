@@ -111,7 +111,8 @@ run contain credential token-pay-3 --reason leaked "${rita[@]}"
 run contain release 2 --reason harmless "${rita[@]}" --signer sam=keys/sam.key.pem
 run payload hold place session pay-1 --matter 'case 12' --authority court "${rita[@]}"
 
-run agent purpose propose support
+# The agent's session `calm` has a rejected event.
+EXIT=4 run agent purpose propose support
 run agent tool draft - <<<'{"tools": [{"name": "get"}]}'
 
 # Other ways in
@@ -166,9 +167,9 @@ run log calls --agent payments
 run log query --agent payments --verdict deny --to "$end"
 run session blast-radius main --to "$end"
 run incident scope inc-7 --to "$end"
-run review action "$calm" --to "$end"
+EXIT=4 run review action "$calm" --to "$end"
 run review authority main --to "$end"
-run review access support --to "$end"
+EXIT=4 run review access support --to "$end"
 run review coverage --to "$end"
 run review coverage --tenant acme --to "$end"
 run review collector gateway --silence 0 --to "$end"

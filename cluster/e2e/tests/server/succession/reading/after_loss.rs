@@ -311,12 +311,14 @@ async fn survivor_answers_fully_unserved_log_fails() {
             "lacks entries of log 0 for session \"s\"",
         );
     }
-    for line in [
-        "session show s TENANT",
+    let listed = audit(
+        &world,
         "session list TENANT",
-        "entry 1",
-        "replay",
-    ] {
+        UNDECIDED,
+        "nobody serves log 0",
+    );
+    assert!(!listed.contains("has no sessions"), "{listed}");
+    for line in ["session show s TENANT", "entry 1", "replay"] {
         assert!(audit(&world, line, UNDECIDED, "LOG_NOT_HERE").contains("after 1 attempt"));
     }
 
