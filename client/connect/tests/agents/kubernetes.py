@@ -9,6 +9,7 @@ import json
 import re
 import secrets
 import ssl
+import shutil
 import subprocess
 from contextlib import closing, suppress
 from pathlib import Path
@@ -115,6 +116,7 @@ class Lab:
         run(*f"proofline access join collector second --tenant acme --relay --dir {directory} --out {request}".split())
         proofline(f"access admit {request} --roots {CLUSTER}/tls --yes")
         run(*f"proofline access join answer {LAB}/second.answer --dir {directory} --yes".split())
+        shutil.copytree(CLUSTER / "clients/tenant-keys", directory / "tenant-keys")
 
         proofline(f"access token-key generate {directory}/token-key.pem")
         terms = f"--collector second --tenant acme --issuer {RELAY}/issuers/acme"
