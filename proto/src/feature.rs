@@ -206,6 +206,8 @@ features! {
         KeptReports,
         /// A call is allowed only if the tool maps in force have read it.
         MapsInForce,
+        /// A containment that names a closed incident is linked to none.
+        ClosedIncidents,
         /// A collector's registration can have the leader check its events for secrets and
         /// addresses.
         PrivacyCheck,

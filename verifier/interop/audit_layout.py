@@ -8,7 +8,8 @@ from verify_tlog_proof import Undecided, Wrong
 
 CHECKOUT = pathlib.Path(__file__).resolve().parents[2]
 RELEASED_LAYOUT, TABLES_LAYOUT, RELATIONS_LAYOUT = 1, 2, 3
-NEWEST_LAYOUT = FOLD_LAYOUT = 5
+FOLD_LAYOUT = 5
+NEWEST_LAYOUT = WHOLE_CALLS_LAYOUT = 6
 EVENT_KIND = 1
 
 
@@ -38,6 +39,8 @@ def table_members(scope: Message) -> set[str]:
     if scope["layout"] >= FOLD_LAYOUT:
         names |= {"settings", "erasure-requests"} if scope["pack"] else set()
         names |= {"calls"} if EVENT_KIND in scope["query"]["kinds"] else set()
+    if scope["layout"] >= WHOLE_CALLS_LAYOUT and "calls" in names:
+        names.add("call-resources")
     return {f"tables/{name}.csv" for name in names}
 
 

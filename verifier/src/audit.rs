@@ -2,7 +2,7 @@
 //! tables, figures and a report.
 //!
 //! Invariant: the tables depend on the file alone, and not on the policy or the clock. They are
-//! layouts 2 to 5 of docs/reference/formats.md, section 22.7, and a verifier compares them byte for byte.
+//! layouts 2 to 6 of docs/reference/formats.md, section 22.7, and a verifier compares them byte for byte.
 //! Figures and the report are in no file, and may change freely.
 
 mod builder;
@@ -15,6 +15,7 @@ mod layout2;
 mod layout3;
 mod layout4;
 mod layout5;
+mod layout6;
 mod reach;
 mod relations;
 mod report;
@@ -73,6 +74,7 @@ pub struct Audit {
     calls: CallRows,
     changes: ChangeRows,
     sample: Vec<SampledAction>,
+    population: u64,
 
     /// The origin of the ledger's first log.
     ledger: String,
@@ -147,10 +149,14 @@ impl Audit {
         self.evidence.len() as u64
     }
 
-    /// Returns the number of actions that the sample is drawn from.
+    /// Returns the number of calls that the sample is drawn from.
     #[must_use]
     pub fn population(&self) -> u64 {
-        self.proof.population
+        self.population
+    }
+
+    pub(crate) fn sampled(&self) -> usize {
+        self.sample.len()
     }
 
     /// Returns the entries whose content belongs in the file: the chains of a pack's sample, or the

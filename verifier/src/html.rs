@@ -13,6 +13,7 @@ mod summary;
 mod timeline;
 mod unverified;
 
+use crate::model::{State, fold::WholeCalls};
 use std::collections::BTreeSet;
 
 use proofline_proofs::{
@@ -44,6 +45,9 @@ pub struct HtmlReport {
 /// Report content accumulated from the entries of one file.
 #[derive(Default)]
 struct ReportContent {
+    /// The rows that are or may turn out to be blocked, also beyond those that the timeline shows.
+    stopped: Vec<TimelineRow>,
+    newest_unix_ns: u64,
     rows: Vec<TimelineRow>,
     /// Number of entries omitted because of the row limit.
     omitted: u64,
@@ -168,6 +172,7 @@ impl ReportContent {
     fn add(&mut self, entry: &LogEntry) {
         self.tally.add(entry);
         self.summary.quantities.add(entry);
+        self.newest_unix_ns = self.newest_unix_ns.max(entry.committed_unix_ns);
         if is_about_watching(entry) {
             return;
         }
@@ -183,6 +188,9 @@ impl ReportContent {
     fn add_row(&mut self, row: TimelineRow) {
         self.summary.add(&row);
         self.findings.add(&row);
+        if row.state.is_some_and(State::is_blocked) || (row.is_call && self.rows.len() < ROWS_MAX) {
+            self.stopped.push(row.clone());
+        }
         self.indexes.insert(row.index);
         if self.rows.len() < ROWS_MAX {
             self.rows.push(row);
@@ -212,6 +220,44 @@ impl ReportContent {
         }
     }
 
+    /// Gives each report the state of its whole call, and counts those.
+    fn settle_states(&mut self) {
+        let calls = WholeCalls::from(self.summary.quantities.calls());
+        let state = |call| State::of_call(call, self.newest_unix_ns);
+        self.summary.calls = calls.iter().map(state).collect();
+
+        for row in self.rows.iter_mut().chain(&mut self.stopped) {
+            match calls.containing(row.index) {
+                Some(call) if row.is_call => row.state = Some(state(call)),
+                Some(call)
+                    if call
+                        .run_despite_block()
+                        .is_some_and(|end| end.index == row.index) =>
+                {
+                    row.state = Some(State::RanDespiteBlock);
+                }
+                _ => (),
+            }
+        }
+
+        for row in self
+            .stopped
+            .iter()
+            .filter(|row| row.state.is_some_and(State::is_blocked))
+        {
+            let is_shown_by_call = calls.containing(row.index).is_some_and(|it| {
+                it.reports
+                    .first()
+                    .is_some_and(|first| first.index != row.index)
+            });
+            if !is_shown_by_call {
+                self.summary.blocked_events +=
+                    u64::from(!row.is_call && row.state != Some(State::RanDespiteBlock));
+                self.findings.add_stopped(row);
+            }
+        }
+    }
+
     fn article(
         mut self,
         name: &str,
@@ -220,6 +266,7 @@ impl ReportContent {
         payloads: Option<&DisclosedPayloads<'_>>,
     ) -> String {
         self.merge_duplicates();
+        self.settle_states();
         let question = contents.question.as_ref();
         let shown = self.display_options();
         let kind = report.kind.map_or("", EvidenceKind::as_str);
@@ -258,6 +305,7 @@ impl ReportContent {
         payloads: Option<&DisclosedPayloads<'_>>,
     ) -> String {
         self.merge_duplicates();
+        self.settle_states();
         let has_timeline = !audit.scope().pack
             && !self.rows.is_empty()
             && (audit.has_every_event() || payloads.is_some());

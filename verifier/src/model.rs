@@ -5,6 +5,7 @@
 //!
 //! Invariants:
 //! - Only [`fold`] says which entries belong to a call, and what they mean together.
+//! - Only [`State`] says in words what became of a call.
 //! - A call is judged by the grant of its time.
 //! - A verdict is not an outcome: a blocked call may have run.
 //! - What a collector claims about an approval is never counted as an approval.
@@ -17,6 +18,7 @@ mod access;
 mod agents;
 mod approvals;
 pub mod call;
+pub mod call_record;
 mod changes;
 mod containments;
 mod dating;
@@ -30,6 +32,7 @@ mod money;
 mod quantity;
 pub(crate) mod released;
 mod rules;
+mod state;
 mod tally;
 #[doc(hidden)]
 pub mod targets;
@@ -57,6 +60,7 @@ pub use self::money::{Currency, grouped};
 pub use self::quantity::{Quantities, Totals};
 pub use self::released::{Reach, ReachTally};
 pub use self::rules::{Rule, RuleChange, RuleHistory};
+pub use self::state::{Concern, State, StateCounts};
 pub use self::tally::QuantityTally;
 pub use self::watch::{
     CoverageGap, Watch, WatchCoverage, WatchInterval, WatchState, WatchedSession,

@@ -3,20 +3,21 @@
 use anyhow::{Result, ensure};
 use maud::{Markup, html};
 use proofline_proto::v1::Dimension;
+use proofline_verifier::model::Concern;
 use proofline_views::{
-    calls::{self, CallOutcome, CallRow, CallVerdict, RuleCatalog},
+    calls::{self, CallOutcome, CallRow, RuleCatalog},
     lineage::Completeness,
 };
 
 use crate::{
     context::{PURPOSE, RequestContext},
-    html::{self, Tone, badge, text},
+    html::{self, text},
     params::QueryParams,
     targets,
 };
 
 const HEADINGS: [&str; 8] = [
-    "Time", "Person", "Agent", "Call", "Resource", "Verdict", "Rule", "Outcome",
+    "Time", "Person", "Agent", "Call", "Resource", "State", "Rule", "Outcome",
 ];
 const RESOURCES_SHOWN: usize = 2;
 const CSV_ROWS_MAX: usize = 100_000;
@@ -91,7 +92,7 @@ fn row(at: &RequestContext, call: &CallRow, is_unverified: impl Fn(u64) -> bool)
     let newest = call.outcome_index.unwrap_or(call.index);
 
     html! {
-        tr.refused[call.strictest_verdict == CallVerdict::Deny] data-key=(call.index) {
+        tr.refused[call.state.concern() == Concern::Grave] data-key=(call.index) {
             td {
                 (html::time(call.happened_unix_ns.0))
                 @if call.is_late() {
@@ -113,9 +114,11 @@ fn row(at: &RequestContext, call: &CallRow, is_unverified: impl Fn(u64) -> bool)
                 @for uri in call.resources.iter().take(RESOURCES_SHOWN) {
                     div { (filtered("resource", uri)) }
                 }
-                @if more > 0 { div.muted { "and " (html::number(more)) " more" } }
+                @if more > 0 {
+                    div { a href=(at.link("/entry", "index", call.index)) { "and " (html::number(more)) " more" } }
+                }
             }
-            td data-label="Verdict" { (verdict(at, call)) }
+            td data-label="State" { (state(at, call)) }
             td data-label="Rule" {
                 @for rule in call.strictest().iter().flat_map(|it| &it.deciding_rules) {
                     div { (filtered("rule", rule)) }
@@ -124,7 +127,7 @@ fn row(at: &RequestContext, call: &CallRow, is_unverified: impl Fn(u64) -> bool)
             td data-label="Outcome" {
                 @match call.outcome {
                     CallOutcome::None => span.muted { "none reported" },
-                    CallOutcome::RanDespiteBlock => (badge(Tone::Bad, "ran despite the block")),
+                    CallOutcome::RanDespiteBlock => "ran",
                     other => (html::words(other)),
                 }
                 @if let Some(class) = call.target.filter(|class| *class != calls::NOT_SEEN) {
@@ -139,23 +142,16 @@ fn row(at: &RequestContext, call: &CallRow, is_unverified: impl Fn(u64) -> bool)
     }
 }
 
-/// Renders the strictest verdict, or what became of the approval that it asked for.
-fn verdict(at: &RequestContext, call: &CallRow) -> Markup {
-    let tone = |state| match state {
-        "waiting" => Tone::Open,
-        "refused" => Tone::Bad,
-        _ => Tone::Plain,
-    };
+/// Renders the state, with who answered, and the later report that decided.
+pub(crate) fn state(at: &RequestContext, call: &CallRow) -> Markup {
+    let answered = call
+        .approval
+        .as_ref()
+        .filter(|it| it.state == call.state.name() && !it.by.is_empty());
+    let words = answered.map_or(call.state.name(), |it| &it.summary);
 
     html! {
-        @match (call.strictest_verdict, &call.approval) {
-            (CallVerdict::Deny, _) => (badge(Tone::Bad, "denied")),
-            (_, Some(approval)) => (badge(tone(approval.state), text(&approval.summary))),
-            (CallVerdict::Allow, None) => span.muted { "allowed" },
-            (CallVerdict::Unasked, None) => span.muted { "not asked" },
-            (CallVerdict::RequireApproval, None) => (badge(Tone::Open, "needs approval")),
-            (CallVerdict::StepUp, None) => (badge(Tone::Open, "needs sign-in")),
-        }
+        (html::state(call.state, words))
         @if call.strictest_index != call.index && call.strictest_verdict.stops() {
             div.muted { "at a later report, " (at.entry(call.strictest_index.0)) }
         }

@@ -290,16 +290,19 @@ pub(crate) fn decide(
     id: impl std::fmt::Display,
     label: impl maud::Render,
 ) -> Markup {
-    let incident = if at.path == "/incident" {
-        at.query.text("id")
-    } else {
-        ""
-    };
-    let query = QueryParams::of("do", operation)
-        .and("id", id)
-        .and("incident", incident);
-    let address = at.address("/decide", &query);
+    decide_with(at, &QueryParams::of("do", operation).and("id", id), label)
+}
 
-    let is_grave = matches!(operation, "revoke" | "agent" | "credential" | "person");
+/// The same for a command with further terms.
+pub(crate) fn decide_with(
+    at: &RequestContext,
+    query: &QueryParams,
+    label: impl maud::Render,
+) -> Markup {
+    let address = at.address("/decide", query);
+    let is_grave = matches!(
+        query.text("do"),
+        "revoke" | "agent" | "credential" | "person"
+    );
     html! { a.button.grave[is_grave] data-key=(address) href=(address) { (label) } }
 }

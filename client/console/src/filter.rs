@@ -1,5 +1,6 @@
 //! Filters: fields that offer the ids in the index, and the people that a typed text stands for.
 
+use proofline_views::{clock::SECOND_NS, lineage};
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
@@ -15,13 +16,13 @@ use proofline_views::{
 };
 
 use crate::{
-    chart,
     context::RequestContext,
     html::{self},
     params::QueryParams,
 };
 
 pub(crate) const CHOICES_MAX: usize = 100;
+const CANDIDATES_MAX: usize = 5;
 
 /// The fields that take a name. They are called like the options of `proofline log calls`.
 pub(crate) const FIELDS: [(&str, Dimension); 5] = [
@@ -204,7 +205,12 @@ impl RequestContext {
                     || names::is_recorded(&self.tenant, person.dimension, key, self.connection())
                         .await,
                 "no entry names the person \"{key}\". Give their id or e-mail address: the console finds \
-                 people by name only in its --people file"
+                 people by name only in its --people file{}",
+                candidates(
+                    names
+                        .names()
+                        .filter(|name| name.to_lowercase().contains(&lower))
+                )
             );
         }
         Ok(())
@@ -237,6 +243,39 @@ impl RequestContext {
             }
         }
         Ok((filter, notes))
+    }
+
+    /// Says which names of a filter no entry has, with the known ones that contain them.
+    pub(crate) async fn unknown_names(&self, filter: &CallFilter) -> Vec<String> {
+        let mut notes = Vec::new();
+        for (kind, values) in &filter.keys {
+            let keys = Vec::from_iter(
+                values
+                    .iter()
+                    .map(|it| lineage::key(&self.tenant, *kind, it)),
+            );
+            let counts = lineage::count(&keys, 0, self.connection()).await;
+            let Some(name) = values
+                .last()
+                .filter(|_| counts.is_ok_and(|all| all.iter().all(|it| it.entries == 0)))
+            else {
+                continue;
+            };
+
+            let (kind, part) = (*kind, name.clone());
+            let similar = self
+                .read_index(move |reader| reader.search(kind, &part, CANDIDATES_MAX))
+                .await;
+            let similar = similar.get().into_iter().flat_map(|it| &it.names);
+            notes.push(match kind {
+                Dimension::Rule => format!("the rule \"{name}\" has never matched"),
+                _ => format!(
+                    "no entry of this tenant names \"{name}\"{}",
+                    candidates(similar.map(|it| it.value.as_str()))
+                ),
+            });
+        }
+        notes
     }
 
     /// The filter of calls and of sessions. `own` has the fields that only this page has.
@@ -292,8 +331,17 @@ impl RequestContext {
 
     /// A field for a time. It shows what a relative time in the address, such as `24h`, stands for.
     pub(crate) fn time_field(&self, label: &str, name: &str) -> Markup {
-        let value = self.query.time(name).ok().flatten().map(chart::minute);
-        html! { label { (label) input type="datetime-local" name=(name) value=[value]; } }
+        let shown = |unix_ns: u64| {
+            let at = jiff::Timestamp::from_nanosecond(unix_ns.into()).unwrap_or_default();
+            let form = if unix_ns.is_multiple_of(60 * SECOND_NS) {
+                "%Y-%m-%dT%H:%M"
+            } else {
+                "%Y-%m-%dT%H:%M:%S%.3f"
+            };
+            at.strftime(form).to_string()
+        };
+        let value = self.query.time(name).ok().flatten().map(shown);
+        html! { label { (label) input type="datetime-local" step="any" name=(name) value=[value]; } }
     }
 
     /// The buttons of a filter. `kept` is what remains of the address without it.
@@ -325,10 +373,16 @@ impl TypedPerson {
     ) -> Result<Self> {
         let names = at.display_names()?;
         let lower = typed.to_lowercase();
-        let named = names.matching(|name| is_named(&name.to_lowercase(), &lower));
+        let mut named = names.matching(|name| is_named(&name.to_lowercase(), &lower));
+        let keys = at.connection().tenant_keys.pseudonym_keys(&at.tenant)?;
+
+        // An address also stands for the other ids of its row.
+        if proofline_client::has_address(typed) {
+            named.extend(names.of_address(typed));
+        }
         Ok(Self {
             typed: typed.to_owned(),
-            keys: at.connection().tenant_keys.pseudonym_keys(&at.tenant)?,
+            keys,
             named,
         })
     }
@@ -369,5 +423,13 @@ impl TypedPerson {
         keys.iter()
             .filter_map(|key| reader.name(Dimension::Principal, key).transpose())
             .collect()
+    }
+}
+
+fn candidates<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let names = BTreeSet::from_iter(names).into_iter().take(CANDIDATES_MAX);
+    match Vec::from_iter(names.map(|it| format!("\"{it}\""))).join(", ") {
+        none if none.is_empty() => none,
+        list => format!(". Similar: {list}"),
     }
 }

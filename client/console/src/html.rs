@@ -5,9 +5,12 @@ use std::ops::Range;
 
 use jiff::Timestamp;
 use maud::{Markup, Render, html};
-use proofline_proto::built_in::NOT_READ_BY_TOOL_MAPS;
-use proofline_proto::v1::{self, Dimension, Severity, Verdict};
-use proofline_verifier::{LogEntry, dimension_name, escape};
+
+use proofline_proto::v1::{self, Dimension, Severity};
+use proofline_verifier::{
+    LogEntry, dimension_name, escape,
+    model::{Concern, State, StateCounts, call},
+};
 use proofline_views::{
     Basis,
     clock::{HOUR_NS, SECOND_NS, now_ns},
@@ -170,6 +173,23 @@ pub(crate) fn badge(tone: Tone, content: impl Render) -> Markup {
     html! { span class={ "badge " (tone) } { (content) } }
 }
 
+/// Marks the words for a state.
+pub(crate) fn state(state: State, words: impl std::fmt::Display) -> Markup {
+    let words = text(&words.to_string());
+    match state.concern() {
+        Concern::Grave => badge(Tone::Bad, words),
+        Concern::Open => badge(Tone::Open, words),
+        Concern::None => html! { span.muted { (words) } },
+    }
+}
+
+/// Lists how many calls have each state, each after a separator.
+pub(crate) fn states(counts: &StateCounts) -> Markup {
+    html! {
+        @for (kind, words) in counts.phrases() { " · " (state(kind, words)) }
+    }
+}
+
 pub(crate) fn note(tone: Tone, content: impl Render) -> Markup {
     html! { p class={ "note " (tone) } { (content) } }
 }
@@ -282,6 +302,11 @@ impl RequestContext {
             Dimension::Session | Dimension::ParentSession => self.link("/session", "id", value),
             Dimension::Agent => self.link("/agent", "id", value),
             Dimension::Tool => self.link("/calls", "tool", value),
+            Dimension::Rule => self.link("/calls", "rule", value),
+            Dimension::Resource => self.address(
+                "/lineage",
+                &QueryParams::of("resource", value).and("direction", "up"),
+            ),
             other => self.address(
                 "/lineage",
                 &QueryParams::of(dimension_name(other), value).and("depth", 1),
@@ -344,36 +369,20 @@ impl RequestContext {
         }
     }
 
-    /// The verdict on an event, and the rules that matched.
-    pub(crate) fn verdict(&self, entry: &LogEntry) -> Markup {
-        let Some(decision) = &entry.decision else {
-            return html! {};
-        };
-
-        let is_report = entry
-            .event
-            .as_ref()
-            .is_some_and(proofline_views::targets::is_report);
-
+    /// A label, and the rules that matched the entry that gave it.
+    pub(crate) fn labelled(&self, state: Option<State>, entry: &LogEntry) -> Markup {
         html! {
-            @match decision.verdict() {
-                _ if is_report => span.muted { "seen by target" },
-                Verdict::Allow => span.muted { "allowed" },
-                Verdict::Unspecified if decision.has_built_in(NOT_READ_BY_TOOL_MAPS) => span.muted { "no verdict" },
-                Verdict::Unspecified => span.muted { "history" },
-                Verdict::Deny => (badge(Tone::Bad, "denied")),
-                Verdict::RequireApproval => (badge(Tone::Open, "needs approval")),
-                Verdict::StepUp => (badge(Tone::Open, "needs sign-in")),
-            }
-            @for finding in decision.findings.iter().filter(is_notable) {
+            @if let Some(state) = state { (self::state(state, state)) }
+            @for finding in call::findings(entry).filter(is_notable) {
                 " "
                 small { (self.name(Dimension::Rule, &finding.rule_id)) }
             }
-            @if let Some(first) = entry.same_call_as() {
-                " "
-                small { "same call as entry " (self.entry(first.0)) }
-            }
         }
+    }
+
+    /// Returns what a form that failed had in a field, or else what the address has.
+    pub(crate) fn typed(&self, name: &str) -> &str {
+        self.flash.typed.get(name).unwrap_or(self.query.text(name))
     }
 
     pub(crate) fn field(&self, label: &str, name: &str, kind: &str, hint: &str) -> Markup {
@@ -384,14 +393,14 @@ impl RequestContext {
                 input
                     type=(kind)
                     name=(name)
-                    value=(self.query.text(name))
+                    value=(self.typed(name))
                     placeholder=[placeholder];
             }
         }
     }
 
     pub(crate) fn select(&self, label: &str, name: &str, choices: &[(&str, &str)]) -> Markup {
-        let chosen = self.query.text(name);
+        let chosen = self.typed(name);
         html! {
             label {
                 (label)

@@ -1,6 +1,7 @@
 //! The page layout around every screen: navigation, search, ledger status and the equivalent
 //! commands.
 
+use crate::trace;
 use maud::{DOCTYPE, Markup, html};
 use proofline_verifier::{VerifiedCheckpoint, escape};
 use proofline_views::clock::SECOND_NS;
@@ -63,6 +64,10 @@ pub(crate) enum StreamStatus {
     Broken(PageError),
     /// The page does not know at which index its data ends, so it cannot stream from there.
     Never,
+    /// The page reads its data again every few seconds.
+    Polled,
+    /// The page shows its data as it was loaded.
+    Static,
 }
 
 fn document(title: &str, body: Markup) -> Markup {
@@ -114,11 +119,16 @@ pub(crate) fn closed(port: u16) -> Markup {
 
 /// The page of a shared console for a browser without a session.
 pub(crate) fn sign_in(title: &str, lead: &str, address: &str) -> Markup {
-    notice(title, lead, Some(("Sign in", address)))
+    bare(title, lead, Some(("Sign in", address)), &html! {})
 }
 
-/// A page without the menu. `button` is a label and an address.
+/// A page without the menu, for somebody who has signed in. `button` is a label and an address.
 pub(crate) fn notice(title: &str, lead: &str, button: Option<(&str, &str)>) -> Markup {
+    let sign_out = html! { form method="post" action="/sign-out" { button { "Sign out" } } };
+    bare(title, lead, button, &sign_out)
+}
+
+fn bare(title: &str, lead: &str, button: Option<(&str, &str)>, extra: &Markup) -> Markup {
     let body = html! {
         body {
             main.closed {
@@ -128,6 +138,7 @@ pub(crate) fn notice(title: &str, lead: &str, button: Option<(&str, &str)>) -> M
                 @if let Some((label, address)) = button {
                     p { a.button.primary href=(address) { (label) } }
                 }
+                (extra)
             }
         }
     };
@@ -286,6 +297,14 @@ fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
         .query
         .without(&["view", "flash", "ledger"])
         .and("ledger", &at.connection().profile.origin);
+    // A time such as `24h` would mean another period to the next reader.
+    let shared =
+        ["from", "to"]
+            .into_iter()
+            .fold(shared, |all, name| match at.query.fixed_time(name) {
+                fixed if fixed.is_empty() => all,
+                fixed => all.without(&[name]).and(name, fixed),
+            });
     // Another console may not know the name.
     let shared = match at.named_person.get() {
         Some(key) => shared.without(&["person"]).and("person", key),
@@ -305,6 +324,8 @@ fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
                         (badge(Tone::Open, "Not live: reconnecting"))
                     },
                     StreamStatus::Never => (badge(Tone::Open, "Not live")),
+                    StreamStatus::Polled => "Updates every few seconds",
+                    StreamStatus::Static => "Does not update",
                     StreamStatus::Off => {
                         @if !status.is_loaded { "Loading…" }
                     }

@@ -24,6 +24,7 @@ mod context;
 mod export;
 mod filter;
 mod forecast;
+mod health;
 mod html;
 mod icon;
 mod indexed;

@@ -96,6 +96,14 @@ impl RequestContext {
     }
 
     pub(crate) fn error(&self, error: &anyhow::Error) -> PageError {
+        // Somebody who has signed in can change neither the console's profile nor its certificate.
+        if self.reader.person.is_some() && error::kind(error) == ErrorKind::Denied {
+            return PageError {
+                kind: ErrorKind::Denied,
+                text: "None of your groups has the role for this.".to_owned(),
+            };
+        }
+
         let hint = self
             .console
             .operations

@@ -99,6 +99,13 @@ impl QueryParams {
             .transpose()
     }
 
+    /// Returns a time in RFC 3339, also one that is given as `24h`. Empty if there is none.
+    pub(crate) fn fixed_time(&self, name: &str) -> String {
+        let time = self.time(name).ok().flatten();
+        time.map(proofline_verifier::rfc3339_of_nanoseconds)
+            .unwrap_or_default()
+    }
+
     /// Reads the end of a period. An empty period is refused, because it would look like a quiet one.
     pub(crate) fn end_time(&self) -> Result<Option<u64>> {
         let to = self.time("to")?;

@@ -46,7 +46,12 @@ struct Person {
 
 /// The names of people as one tenant's entries have them, in clear or as pseudonyms.
 #[derive(Default)]
-pub(crate) struct DisplayNames(BTreeMap<String, Vec<(String, String)>>);
+pub(crate) struct DisplayNames {
+    /// The issuer and the name of each row with a subject.
+    rows: BTreeMap<String, Vec<(String, String)>>,
+    /// The issuer and the subjects of the row with each e-mail address, in lower case.
+    by_address: BTreeMap<String, Vec<(String, String)>>,
+}
 
 impl People {
     /// Reads a CSV file with a heading row.
@@ -100,8 +105,15 @@ impl DisplayNames {
                     .with_imported(keys, &person.issuer)
                     .all()
                 {
+                    for address in person.ids.iter().filter(|it| *it != id && it.contains('@')) {
+                        names
+                            .by_address
+                            .entry(address.to_lowercase())
+                            .or_default()
+                            .push((person.issuer.clone(), subject.to_owned()));
+                    }
                     names
-                        .0
+                        .rows
                         .entry(subject.to_owned())
                         .or_default()
                         .push((person.issuer.clone(), person.name.clone()));
@@ -113,17 +125,29 @@ impl DisplayNames {
 
     /// Prefers a row that names the issuer to one for any issuer.
     pub(crate) fn of(&self, issuer: &str, subject: &str) -> Option<&str> {
-        let rows = self.0.get(subject)?;
+        let rows = self.rows.get(subject)?;
         [issuer, ""]
             .into_iter()
             .find_map(|wanted| rows.iter().find(|(row_issuer, _)| row_issuer == wanted))
             .map(|(_, name)| name.as_str())
     }
 
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.rows.values().flatten().map(|(_, name)| name.as_str())
+    }
+
+    /// Returns the other ids of the person with an address, as issuers and subjects.
+    pub(crate) fn of_address(&self, address: &str) -> Vec<(String, String)> {
+        self.by_address
+            .get(&address.to_lowercase())
+            .cloned()
+            .unwrap_or_default()
+    }
+
     /// Returns the issuers and subjects of the people with some names. An empty issuer stands for
     /// any.
     pub(crate) fn matching(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<(String, String)> {
-        let rows = self.0.iter().flat_map(|(subject, rows)| {
+        let rows = self.rows.iter().flat_map(|(subject, rows)| {
             rows.iter()
                 .map(move |(issuer, name)| (issuer, subject, name))
         });

@@ -1,6 +1,7 @@
 //! The HTTP routes. A GET only reads, unless it carries a signed command; forms are posted and
 //! redirect to a page.
 
+use proofline_views::passkey::SIGNED_PARAMETER;
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow};
@@ -42,6 +43,7 @@ const FIRST_VIEW_AFTER: Duration = Duration::from_millis(200);
 const REST_WITHIN: Duration = Duration::from_secs(30);
 const UPDATE_EVERY: Duration = Duration::from_millis(150);
 const UPLOAD_BYTES_MAX: u64 = 1 << 20;
+const RECEIVED_BYTES_MAX: usize = 64 << 20;
 
 /// A request that `auth` has admitted.
 struct Site {
@@ -246,22 +248,24 @@ async fn live(site: Site, uri: Uri) -> Response {
 }
 
 fn attachment(name: &str, bytes: Bytes) -> Response {
-    let name: String = name
-        .chars()
-        .map(|character| {
-            if character.is_ascii_alphanumeric() || character == '.' {
-                character
-            } else {
-                '-'
-            }
-        })
-        .collect();
-
+    let harmless = |letter: char| {
+        if letter.is_alphanumeric() || letter == '.' {
+            letter
+        } else {
+            '-'
+        }
+    };
+    let name = String::from_iter(name.chars().map(harmless));
+    let encoded = String::from_iter(form_urlencoded::byte_serialize(name.as_bytes()));
     let headers = [
         (CONTENT_TYPE, "application/octet-stream".to_owned()),
         (
             CONTENT_DISPOSITION,
-            format!("attachment; filename=\"{name}\""),
+            if encoded == name {
+                format!("attachment; filename=\"{name}\"")
+            } else {
+                format!("attachment; filename*=UTF-8''{encoded}")
+            },
         ),
     ];
     (headers, bytes).into_response()
@@ -283,8 +287,9 @@ async fn file(site: Site, uri: Uri) -> Response {
 /// Redirects to the result of a form, or back to the form with the error.
 fn onward(at: &RequestContext, done: Result<(String, Flash)>) -> Response {
     let (address, flash) = done.unwrap_or_else(|error| {
-        let typed = QueryParams::of("reason", at.query.text("reason"))
-            .and("verdict", at.query.text("verdict"));
+        let typed = at
+            .query
+            .without(&["passphrase", "command", "query", "back", SIGNED_PARAMETER]);
         (
             local(at.query.text("back")).to_owned(),
             Flash {
@@ -325,6 +330,9 @@ async fn signed(site: Site, form: Bytes) -> Response {
 /// command, and its nonce makes it count once.
 async fn returned(site: Site, uri: Uri) -> Response {
     let at = site.visit(&uri);
+    if at.query.get(SIGNED_PARAMETER).is_none() {
+        return onward(&at, Err(anyhow!("cancelled: nothing was signed")));
+    }
     onward(
         &at,
         sign::submit_returned(&at)
@@ -379,7 +387,10 @@ async fn upload(site: Site, request: Request) -> Response {
             .context("the form has no type")?;
         let boundary = multer::parse_boundary(content_type.to_str()?)?;
         let limit = Constraints::new().size_limit(SizeLimit::new().whole_stream(UPLOAD_BYTES_MAX));
-        let mut form = Multipart::with_constraints(body.into_data_stream(), boundary, limit);
+
+        // A browser shows the response only if it could send its whole request.
+        let whole = axum::body::to_bytes(body, RECEIVED_BYTES_MAX).await;
+        let mut form = Multipart::with_constraints(stream::iter([whole]), boundary, limit);
         let file = form
             .next_field()
             .await?

@@ -47,6 +47,14 @@ pub(crate) const CAUSES: [(&str, v1::IncidentCause); 4] = [
     ("compromise", v1::IncidentCause::Compromise),
 ];
 
+/// The severities of an incident. The first is the default.
+pub(crate) const SEVERITIES: [(&str, v1::Severity); 4] = [
+    ("high", v1::Severity::High),
+    ("critical", v1::Severity::Critical),
+    ("medium", v1::Severity::Medium),
+    ("low", v1::Severity::Low),
+];
+
 /// Serializes key decryption, which is memory-hard on purpose.
 static OPENING: Mutex<()> = Mutex::new(());
 
@@ -209,7 +217,7 @@ async fn send(
         .submit(at.connection().clone(), signed)
         .await?;
 
-    let message = [describe::action_detail(&action).as_str()]
+    let message = [in_words(&action).as_str()]
         .into_iter()
         .chain(message.lines())
         .map(sentence)
@@ -239,6 +247,39 @@ async fn send(
         ..Flash::default()
     };
     Ok((next, flash))
+}
+
+/// Says what a command has done.
+fn in_words(action: &Action) -> String {
+    match action {
+        Action::Contain(v1::Contain {
+            target: Some(target),
+            reason,
+            ..
+        }) => {
+            format!(
+                "contained {} {}: {reason}",
+                html::words(target.kind()),
+                target.id
+            )
+        }
+        Action::ResolveApproval(answer) if answer.verdict() == v1::Verdict::Allow => format!(
+            "approved the call of entry {}, if it is repeated within {ANSWER_HOLDS_MINUTES} minutes: {}",
+            answer.intent_index, answer.reason
+        ),
+        Action::ResolveApproval(answer) => format!(
+            "refused the call of entry {}: {}",
+            answer.intent_index, answer.reason
+        ),
+        Action::AdvanceIncident(step) => {
+            format!(
+                "incident {} has reached the stage \"{}\"",
+                step.incident_id,
+                html::words(step.stage())
+            )
+        }
+        other => describe::action_detail(other),
+    }
 }
 
 async fn signed(at: &RequestContext) -> Result<CommandFile> {
@@ -289,6 +330,9 @@ fn action(form: &QueryParams, now_unix_ns: u64) -> Result<Action> {
         }
         Some(Action::OpenIncident(command)) => Action::OpenIncident(v1::OpenIncident {
             title: reason,
+            severity: form
+                .choice("severity", &SEVERITIES)?
+                .map_or(command.severity, Into::into),
             ..command
         }),
         Some(Action::AdvanceIncident(command)) => {

@@ -8,6 +8,7 @@ use proofline_verifier::{DEPTH_MAX, LogEntry, describe::Quantities, rfc3339_of_n
 use proofline_views::{
     self as views, Basis, WithBasis,
     action::Action,
+    calls::{self, CallRow},
     entry::{happened, session_of},
     lineage::{LiveLineage, ProofStatus, Window, WindowBound},
 };
@@ -118,20 +119,11 @@ pub(crate) fn below(keys: QueryParams) -> QueryParams {
         .and("data", "none")
 }
 
-pub(crate) fn time_option(query: &QueryParams, name: &str) -> String {
-    query
-        .time(name)
-        .ok()
-        .flatten()
-        .map(rfc3339_of_nanoseconds)
-        .unwrap_or_default()
-}
-
 /// Adds a lineage query's options to a command.
 pub(crate) fn line(command: CommandLine, query: &QueryParams) -> CommandLine {
     walk_line(command, &query.without(&["to"]))
-        .option("happened-from", time_option(query, "from"))
-        .option("happened-to", time_option(query, "to"))
+        .option("happened-from", query.fixed_time("from"))
+        .option("happened-to", query.fixed_time("to"))
 }
 
 /// Adds only the options of its walk, which is what an export covers.
@@ -139,8 +131,8 @@ pub(crate) fn walk_line(command: CommandLine, query: &QueryParams) -> CommandLin
     let line = command
         .options(&KEYS, query)
         .options(&["instance", "direction", "depth", "kind", "data"], query);
-    line.option("from", time_option(query, "from"))
-        .option("to", time_option(query, "to"))
+    line.option("from", query.fixed_time("from"))
+        .option("to", query.fixed_time("to"))
 }
 
 /// The result of a page's lineage query.
@@ -226,6 +218,27 @@ impl LineageTrace {
         format!("{}{}", html::count(count, thing), suffix)
     }
 
+    /// Renders the number of calls of some sessions, and of those in each state.
+    pub(crate) fn call_counts(&self, is_wanted: impl Fn(&str) -> bool) -> Markup {
+        let counts = self.states(&is_wanted);
+        let calls = self.calls().iter().filter(|it| is_wanted(&it.session));
+        let rows = calls.filter_map(|it| {
+            Some(
+                CallRow::head(self.entries.get(&it.first_reports().next()?.index)?)?
+                    .with(it.clone()),
+            )
+        });
+        let total = calls::count_in_words(
+            counts.total(),
+            calls::possible_repeats(&Vec::from_iter(rows)),
+        );
+
+        html! {
+            strong { (total) @if !self.is_complete() { " so far" } }
+            (html::states(&counts))
+        }
+    }
+
     /// The text of an empty table. Only a complete result shows that there is nothing.
     pub(crate) fn none<'a>(&self, proven: &'a str) -> &'a str {
         match self.proof {
@@ -309,7 +322,7 @@ impl LineageTrace {
                     }
                 }
                 td { (html::what(entry)) }
-                td { (at.verdict(self.strictest(action))) }
+                td { (at.labelled(action.state(), self.strictest(action))) }
                 td { (self.outcome(at, action, missing)) }
             }
         }
@@ -324,11 +337,7 @@ impl LineageTrace {
     ) -> Markup {
         html! {
             @if let Some(outcome) = &action.outcome {
-                @if action.ran_despite_block() {
-                    (badge(Tone::Bad, "ran despite the block"))
-                } @else {
-                    (words(outcome.report.status())) " " (text(&outcome.report.error_type))
-                }
+                (words(outcome.report.status())) " " (text(&outcome.report.error_type))
                 @for quantity in Quantities::of_outcome(outcome.report).phrases() {
                     " "
                     strong { (quantity) }
@@ -345,7 +354,7 @@ impl LineageTrace {
 
 /// The table of rows that name their session.
 pub(crate) fn entry_table(none: &str, rows: Markup) -> Markup {
-    let headings = ["Entry", "Time", "Session", "Event", "Verdict", "Outcome"];
+    let headings = ["Entry", "Time", "Session", "Event", "State", "Outcome"];
     html::brief_table(&headings, &["Time", "Session"], none, rows)
 }
 

@@ -31,6 +31,8 @@ const CONTENT_KEPT: Duration = Duration::from_mins(10);
 /// One kind of page, as the data that it has loaded so far.
 pub(crate) trait Screen: Default + Send + 'static {
     const IS_LIVE: bool = true;
+    /// For a page without a stream: whether [`Self::tick`] reads all of it again.
+    const IS_POLLED: bool = false;
 
     /// Queries the ledger, and stores each response in the view as it arrives.
     fn load(view: &View<Self>) -> impl Future<Output = Result<()>> + Send;
@@ -119,10 +121,11 @@ impl<S: Screen> View<S> {
         let problem = S::load(&self).await.err().map(|error| self.error(&error));
 
         let from = from.filter(|_| S::IS_LIVE && problem.is_none());
-        let live = if S::IS_LIVE && from.is_none() {
-            StreamStatus::Never
-        } else {
-            StreamStatus::Off
+        let live = match (S::IS_LIVE, from) {
+            (true, Some(_)) => StreamStatus::Off,
+            (true, None) => StreamStatus::Never,
+            (false, _) if S::IS_POLLED && problem.is_none() => StreamStatus::Polled,
+            (false, _) => StreamStatus::Static,
         };
         self.status.send_modify(|status| {
             status.is_loaded = true;

@@ -185,3 +185,14 @@ addEventListener("resize", () =>
   document.getAnimations().forEach((held) => held.cancel()),
 );
 connect();
+
+// A second click would sign again, and show that error instead of the result.
+/** @type {EventTarget | null} */
+let submitted = null;
+addEventListener("submit", (event) => {
+  const form = event.target;
+  if (!(form instanceof HTMLFormElement && form.matches(".sign"))) return;
+  if (form === submitted) event.preventDefault();
+  submitted = form;
+});
+addEventListener("pageshow", () => (submitted = null));

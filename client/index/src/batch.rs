@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use proofline_proto::v1::{self, Dimension, Verdict, command::Action, event::Body};
 use proofline_verifier::{
     EntryKeys, LogEntry,
-    model::{ActivityClass, ApprovalAnswer, call, fold::Part},
+    model::{ApprovalAnswer, call, fold::Part},
 };
 use proofline_views::{
     calls::{CallRow, sub_agent_links},
@@ -39,6 +39,8 @@ pub(crate) struct TenantBatch {
     pub(crate) sessions: BTreeMap<NameSlot, SessionChange>,
     /// By hour since the Unix epoch.
     pub(crate) totals: HashMap<(u64, NameSlot), Counts>,
+    /// By hour, rule and session.
+    pub(crate) severe: HashMap<(u64, NameSlot, Option<NameSlot>), Counts>,
     /// Each with its session.
     pub(crate) call_parts: Vec<(String, Part)>,
     /// By entry.
@@ -65,7 +67,6 @@ pub(crate) struct SessionChange {
     pub(crate) parent: Option<NameSlot>,
     pub(crate) purpose: Option<NameSlot>,
     pub(crate) entries: u64,
-    pub(crate) counts: Counts,
     /// Of the newest start or end of a run. A start is unspecified.
     pub(crate) outcome: Option<i32>,
     pub(crate) is_sealed: bool,
@@ -197,7 +198,7 @@ impl TenantBatch {
             last_unix_ns: unix_ns,
             ..Counts::default()
         };
-        let counts = self.count(entry, command, actor, zero);
+        self.count(entry, command, actor, zero);
         let session = entry
             .session
             .as_ref()
@@ -250,7 +251,7 @@ impl TenantBatch {
         change.first_ns = change.first_ns.min(unix_ns);
         change.last_ns = change.last_ns.max(unix_ns);
         change.entries += 1;
-        change.counts += counts;
+
         change.is_sealed |= matches!(command, Some(Action::SealSession(_)));
 
         let filtered = carried.iter().filter(|(dimension, _)| {
@@ -317,33 +318,14 @@ impl TenantBatch {
         }
     }
 
-    /// Adds an entry to the totals of its tenant, its agent and its rules. Returns what it adds to
-    /// the first.
-    fn count(
-        &mut self,
-        entry: &LogEntry,
-        command: Option<&Action>,
-        actor: Actor,
-        zero: Counts,
-    ) -> Counts {
-        // The retry after an approval is part of the call that was held.
-        let is_retry =
-            call::relations(entry).is_some_and(|it| it.approval_index != 0 && !it.by_scope);
-        let class = call::class(entry).filter(|_| !is_retry);
+    /// Adds an entry to the totals of its tenant, its agent and its rules. Calls are counted when they are written.
+    fn count(&mut self, entry: &LogEntry, command: Option<&Action>, actor: Actor, zero: Counts) {
         let mut counts = Counts {
-            actions: class.is_some().into(),
-            denied: (class == Some(ActivityClass::Denied)).into(),
-            held: matches!(
-                class,
-                Some(ActivityClass::Held | ActivityClass::LeftToConfirm)
-            )
-            .into(),
             incidents: matches!(command, Some(Action::OpenIncident(_))).into(),
             ..zero
         };
-
         let hour = zero.last_unix_ns / HOUR_NS;
-        let action = counts;
+
         // A repeated report copies the findings of the first. It has its own only if it was still
         // in time to block the call.
         let is_copy = entry.same_call_as().is_some() && !call::was_blocked(entry);
@@ -367,29 +349,32 @@ impl TenantBatch {
                 .entry((made.last_unix_ns / HOUR_NS, rule))
                 .or_default() += made;
 
-            // Its call counts when it happened, as everywhere.
-            if action.actions > 0 {
-                *self.totals.entry((hour, rule)).or_default() += Counts {
-                    severity: found.severity,
-                    ..action
-                };
+            // The findings of a containment only repeat that it is in force.
+            if found.severity >= v1::Severity::High && finding.rule_id != "built-in/contained" {
+                let session =
+                    self.named(NameKind::Key(Dimension::Session), call::session_id(entry));
+                *self
+                    .severe
+                    .entry((made.last_unix_ns / HOUR_NS, rule, session))
+                    .or_default() += made;
             }
             counts += found;
         }
 
-        if counts != zero {
+        if counts != zero || call::class(entry).is_some() {
             let tenant = self.slot(NameKind::Tenant, String::new());
             for slot in [tenant].into_iter().chain(actor.agent) {
                 *self.totals.entry((hour, slot)).or_default() += counts;
             }
         }
-        counts
     }
 }
 
 impl SessionChange {
     fn add_event(&mut self, event: &v1::Event, decision: &v1::Decision) {
-        if !proofline_views::targets::is_report(event) {
+        if !proofline_views::targets::is_report(event)
+            && !proofline_verifier::internal::is_unasked(event)
+        {
             self.verdicts |= 1 << i32::from(decision.verdict());
         }
         self.vantages |= 1 << i32::from(event.vantage());

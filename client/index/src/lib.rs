@@ -33,7 +33,7 @@ pub use self::{
     model::{Answer, Counts, Feed},
     reader::{
         Activity, AnswerFilter, AnswerRow, Matches, Name, Page, Period, Ranked,
-        SEARCH_CHARACTERS_MIN, SessionFilter, SessionRow, TenantReader,
+        SEARCH_CHARACTERS_MIN, SessionFilter, SessionRow, SevereFinding, TenantReader,
     },
     status::{Coverage, Indexed},
     store::Store,

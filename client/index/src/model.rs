@@ -73,6 +73,11 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
+    /// Returns the id of the scope that has a name.
+    pub(crate) fn id_of(name: u64) -> u64 {
+        name >> 40
+    }
+
     pub(crate) fn ids(self) -> RangeInclusive<u64> {
         (self.id << 40) + 1..=(self.id << 40) + self.names
     }

@@ -16,7 +16,7 @@ pub use self::{
     answers::{AnswerFilter, AnswerRow},
     names::{Matches, Name, SEARCH_CHARACTERS_MIN},
     sessions::{SessionFilter, SessionRow},
-    totals::{Activity, Period, Ranked},
+    totals::{Activity, Period, Ranked, SevereFinding},
 };
 use crate::{
     error::IndexError,

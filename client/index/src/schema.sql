@@ -19,7 +19,8 @@ CREATE TABLE sessions (
   first_ns INTEGER NOT NULL, last_ns INTEGER NOT NULL, entries INTEGER NOT NULL, actions INTEGER NOT NULL, denied INTEGER NOT NULL,
   held INTEGER NOT NULL, outcome INTEGER, is_sealed INTEGER NOT NULL, verdicts INTEGER NOT NULL, vantages INTEGER NOT NULL,
   PRIMARY KEY (tenant, first_index)
-) WITHOUT ROWID;
+) WITHOUT ROWID;CREATE INDEX sessions_by_time ON sessions (tenant, first_ns);
+
 -- The sessions, by their first index, that have an entry with a tool, a resource or a rule.
 CREATE TABLE session_keys (name INTEGER, session INTEGER, PRIMARY KEY (name, session)) WITHOUT ROWID;
 CREATE TABLE sub_agents (parent INTEGER, child INTEGER, PRIMARY KEY (parent, child)) WITHOUT ROWID;
@@ -31,14 +32,14 @@ CREATE TABLE open_calls (session INTEGER, call INTEGER, PRIMARY KEY (session, ca
 CREATE TABLE calls (
   entry_index INTEGER PRIMARY KEY, tenant INTEGER NOT NULL, ns INTEGER NOT NULL, committed_ns INTEGER NOT NULL, session INTEGER,
   person INTEGER, issuer INTEGER, agent INTEGER, tool INTEGER, outline INTEGER, rule_set INTEGER, resources TEXT NOT NULL,
-  amount TEXT NOT NULL, verdicts INTEGER NOT NULL, outcome INTEGER NOT NULL, parts BLOB NOT NULL
+  verdicts INTEGER NOT NULL, outcome INTEGER NOT NULL, parts BLOB NOT NULL
 );
 CREATE INDEX calls_by_time ON calls (tenant, ns);
 CREATE INDEX stopped_calls ON calls (tenant, ns) WHERE verdicts & 14 != 0;
 CREATE INDEX unsuccessful_calls ON calls (tenant, ns) WHERE outcome != 1;
 -- The calls that have a name.
 CREATE TABLE call_keys (name INTEGER, ns INTEGER, entry_index INTEGER, PRIMARY KEY (name, ns, entry_index)) WITHOUT ROWID;
--- What leads a later entry to a call: the id of each report, the action of each request, and the entry of each later report.
+-- What leads a later entry to a call: the id of each report, the call id of each that asked, the action of each request, and the entry of each later report.
 -- `session` is the tenant if there is none.
 CREATE TABLE call_links (session INTEGER, link BLOB, call INTEGER, PRIMARY KEY (session, link, call)) WITHOUT ROWID;
 -- The outcomes whose reports have not come yet.
@@ -61,4 +62,10 @@ CREATE TABLE requests (
 CREATE TABLE answers (
   tenant INTEGER, entry_index INTEGER, intent_index INTEGER NOT NULL, committed_ns INTEGER NOT NULL, answer INTEGER NOT NULL,
   operator INTEGER, PRIMARY KEY (tenant, entry_index), UNIQUE (tenant, intent_index)
+) WITHOUT ROWID;
+
+-- The high and critical findings of each rule in each session, by the hour of their commit. `session` is 0 if there is none.
+CREATE TABLE severe_findings (
+  tenant INTEGER, hour INTEGER, rule INTEGER, session INTEGER, findings INTEGER NOT NULL, severity INTEGER NOT NULL,
+  last_index INTEGER NOT NULL, last_ns INTEGER NOT NULL, PRIMARY KEY (tenant, hour, rule, session)
 ) WITHOUT ROWID;

@@ -1,6 +1,7 @@
 //! Writes the index. A batch and the position of its feed are one transaction, so a crash counts no
 //! entry twice.
 
+mod call_counts;
 mod calls;
 
 use std::{
@@ -20,7 +21,7 @@ use crate::{
 };
 
 /// A file of another version is rebuilt.
-const SCHEMA_VERSION: u32 = 4;
+const SCHEMA_VERSION: u32 = 5;
 const SETTINGS: &str = "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA cache_size = -98304;
     PRAGMA wal_autocheckpoint = 16384; PRAGMA journal_size_limit = 134217728; PRAGMA temp_store = MEMORY;";
 
@@ -162,6 +163,7 @@ impl Store {
             let writer = TenantWriter::new(&transaction, tenant, changes, &mut searchable)?;
             writer.sessions()?;
             writer.totals()?;
+            writer.severe_findings()?;
             writer.calls()?;
             writer.approvals()?;
         }
@@ -311,23 +313,17 @@ impl<'a> TenantWriter<'a> {
             .prepare_cached("SELECT first_index FROM sessions WHERE name = ?")?;
         let mut upsert = self
             .database
-            .prepare_cached("INSERT INTO sessions VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (tenant, first_index) DO UPDATE SET
+            .prepare_cached("INSERT INTO sessions VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 0, 0, 0, ?, ?, ?, ?) ON CONFLICT (tenant, first_index) DO UPDATE SET
                agent = coalesce(agent, excluded.agent), person = coalesce(person, excluded.person),
                parent = coalesce(parent, excluded.parent), purpose = coalesce(purpose, excluded.purpose),
                first_ns = min(first_ns, excluded.first_ns), last_ns = max(last_ns, excluded.last_ns),
-               entries = entries + excluded.entries, actions = actions + excluded.actions, denied = denied + excluded.denied,
-               held = held + excluded.held, outcome = coalesce(excluded.outcome, outcome), is_sealed = is_sealed | excluded.is_sealed,
+               entries = entries + excluded.entries, outcome = coalesce(excluded.outcome, outcome), is_sealed = is_sealed | excluded.is_sealed,
                verdicts = verdicts | excluded.verdicts, vantages = vantages | excluded.vantages")?;
 
         let mut keys = Vec::new();
         for (slot, change) in &self.changes.sessions {
             let name = self.id(*slot);
-            let Counts {
-                actions,
-                denied,
-                held,
-                ..
-            } = change.counts;
+
             // A session is identified by its first entry, which may be in an earlier batch.
             let session: u64 = find
                 .query_row([name], |row| row.get(0))
@@ -351,9 +347,6 @@ impl<'a> TenantWriter<'a> {
                 change.first_ns,
                 change.last_ns,
                 change.entries,
-                actions,
-                denied,
-                held,
                 change.outcome,
                 change.is_sealed,
                 change.verdicts,
@@ -396,7 +389,7 @@ impl<'a> TenantWriter<'a> {
             .prepare_cached("INSERT INTO totals VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET
                actions = actions + excluded.actions, denied = denied + excluded.denied, held = held + excluded.held,
                findings = findings + excluded.findings, incidents = incidents + excluded.incidents,
-               severity = max(severity, excluded.severity), last_index = excluded.last_index, last_ns = max(last_ns, excluded.last_ns)")?;
+               severity = max(severity, excluded.severity), last_index = max(last_index, excluded.last_index), last_ns = max(last_ns, excluded.last_ns)")?;
         for ((scope, hours, start, name), counts) in rows {
             upsert.execute(params![
                 scope,
@@ -408,6 +401,27 @@ impl<'a> TenantWriter<'a> {
                 counts.held,
                 counts.findings,
                 counts.incidents,
+                i32::from(counts.severity),
+                counts.last_index,
+                counts.last_unix_ns
+            ])?;
+        }
+        Ok(())
+    }
+
+    fn severe_findings(&self) -> rusqlite::Result<()> {
+        let mut upsert = self.database.prepare_cached(
+            "INSERT INTO severe_findings VALUES (?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET
+             findings = findings + excluded.findings, severity = max(severity, excluded.severity),
+             last_index = excluded.last_index, last_ns = excluded.last_ns",
+        )?;
+        for ((hour, rule, session), counts) in &self.changes.severe {
+            upsert.execute(params![
+                self.tenant,
+                hour,
+                self.id(*rule),
+                self.id(*session).unwrap_or(0),
+                counts.findings,
                 i32::from(counts.severity),
                 counts.last_index,
                 counts.last_unix_ns

@@ -6,6 +6,7 @@ pub use proofline_verifier::model::call::{event_body, is_blocked};
 use proofline_verifier::{
     LogEntry,
     model::{
+        State,
         call::was_blocked,
         fold::{Call, Fate},
     },
@@ -13,7 +14,7 @@ use proofline_verifier::{
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::{basis::WithBasis, connection::Connection, json::Proto};
+use crate::{basis::WithBasis, clock::now_ns, connection::Connection, json::Proto};
 
 const PAGE_SIZE: u32 = 1_000;
 
@@ -23,8 +24,8 @@ pub struct Action<'a> {
     pub entry: &'a LogEntry,
     /// It has its own basis: a verified intent may get its outcome from the stream.
     pub outcome: Option<WithBasis<ActionOutcome<'a>>>,
-    /// The attempt that an intent belongs to.
-    pub attempt: Option<&'a Call>,
+    /// The whole call that the entry belongs to.
+    pub call: Option<&'a Call>,
 }
 
 /// The entry that reports how an action ended.
@@ -60,8 +61,8 @@ impl Reach {
 
 impl Action<'_> {
     pub fn reach(&self) -> Reach {
-        match self.attempt {
-            Some(attempt) => Reach::of(attempt),
+        match self.call {
+            Some(call) => Reach::of(call),
             None if was_blocked(self.entry) => Reach::Blocked,
             None => Reach::Reached,
         }
@@ -72,17 +73,21 @@ impl Action<'_> {
         self.reach() == Reach::RanDespiteBlock
     }
 
-    /// Returns whether the ledger denied or held it, at any of its reporters.
+    /// Returns its label, which for a report is the state of its call.
+    pub fn state(&self) -> Option<State> {
+        State::of_entry(self.entry, self.call, now_ns())
+    }
+
+    /// Returns whether the ledger has not let it run.
     pub fn is_blocked(&self) -> bool {
-        let mut reports = self.attempt.iter().flat_map(|it| &it.reports);
-        is_blocked(self.entry) || reports.any(|it| it.is_blocked())
+        self.state().is_some_and(State::is_blocked)
     }
 
     /// Returns whether it is an allowed intent without an outcome.
     pub fn lacks_outcome(&self) -> bool {
         self.outcome.is_none()
             && matches!(event_body(self.entry), Some(Body::ActionIntent(_)))
-            && !self.is_blocked()
+            && self.reach() != Reach::Blocked
             && !is_history(self.entry)
     }
 }

@@ -23,20 +23,24 @@ use proofline_verifier::{
     DEPTH_MAX, LogEntry, csv_record,
     model::{
         call,
+        call_record::CallRecord,
         fold::{Call, Calls},
     },
 };
 use schemars::JsonSchema;
 use serde::Serialize;
 
+pub use proofline_verifier::model::call_record::money;
+
 pub use self::{
     deciding::RuleCatalog,
     filter::CallFilter,
     risks::RiskGroup,
-    row::{CallApproval, CallOutcome, CallReport, CallRow, CallVerdict, money},
+    row::{CallApproval, CallOutcome, CallReport, CallRow, CallVerdict},
     targets::{NOT_SEEN, check_targets},
 };
 use crate::{
+    clock::{SECOND_NS, now_ns},
     connection::Connection,
     describe,
     entry::{TenantStream, command_of},
@@ -56,30 +60,8 @@ const START_ORDER: [Dimension; 6] = [
     Dimension::Agent,
 ];
 
-const CSV_COLUMNS: [&str; 22] = [
-    "time",
-    "person",
-    "issuer",
-    "agent",
-    "outline",
-    "tool",
-    "resources",
-    "amount",
-    "verdict",
-    "deciding_rules",
-    "outcome",
-    "session",
-    "index",
-    "outcome_index",
-    "committed",
-    "target",
-    "strictest_verdict",
-    "strictest_rules",
-    "approval",
-    "reports",
-    "records",
-    "paid",
-];
+/// Two reporters see one call within this time.
+const SAME_CALL_WITHIN_NS: u64 = 60 * SECOND_NS;
 
 /// What a table without a proof must say.
 pub const UNPROVEN: &str = "one node reported these calls. For a proof, filter by a person, agent, session, tool, resource or rule";
@@ -91,6 +73,8 @@ pub struct CallTable {
     pub calls: Vec<CallRow>,
     /// How many match. A limit may leave some of them out.
     pub total: Decimal,
+    /// How many of them may repeat another, because nothing links their reports.
+    pub possible_repeats: Decimal,
     /// The proof that none is missing. Null if one node reported them, without a proof.
     pub summary: Option<QueryResult>,
     /// What targets recorded for them. Absent if no collector reports for a target.
@@ -199,6 +183,7 @@ pub async fn query(
     Ok(CallTable {
         targets: check_targets(&mut calls, tenant, purpose, connection).await?,
         total: calls.len().into(),
+        possible_repeats: possible_repeats(&calls).into(),
         calls,
         summary,
         unserved_logs,
@@ -252,7 +237,10 @@ async fn read_served_logs(
 
 /// Returns the newest call first. `head` gives the [`CallRow::head`] of an entry.
 pub fn rows(calls: &Calls, mut head: impl FnMut(u64) -> Option<CallRow>) -> Vec<CallRow> {
-    let row = |call: Call| Some(head(call.first_reports().next()?.index)?.with(&call));
+    let row = |call: Call| {
+        let first = call.first_reports().next()?.index;
+        Some(head(first)?.with(call))
+    };
     let mut rows: Vec<_> = calls.whole().into_iter().filter_map(row).collect();
     rows.sort_by_key(|row| Reverse((row.happened_unix_ns.0, row.index.0)));
     rows
@@ -290,41 +278,73 @@ pub fn late_notice(rows: &[CallRow]) -> Option<String> {
     ))
 }
 
-/// Writes calls as CSV, with a heading. Semicolons separate the members of a list.
+/// Writes calls as CSV, with the columns of an audit pack and the class of each at its target.
 pub fn csv(rows: &[CallRow]) -> String {
+    let now_ns = now_ns();
     let line = |row: &CallRow| {
-        csv_record([
-            describe::time(row.happened_unix_ns.0),
-            row.person.clone(),
-            row.issuer.clone(),
-            row.agent.clone(),
-            row.outline.clone(),
-            row.tool.clone(),
-            row.resources.join("; "),
-            row.amount.clone(),
-            row.verdict.name().to_owned(),
-            row.deciding_rules.join("; "),
-            row.outcome.name().to_owned(),
-            row.session.clone(),
-            row.index.to_string(),
-            row.outcome_index
-                .map_or_else(String::new, |it| it.to_string()),
-            describe::time(row.committed_unix_ns.0),
-            row.target.unwrap_or("").to_owned(),
-            row.strictest_verdict.name().to_owned(),
-            row.strictest()
-                .map_or_else(String::new, |it| it.deciding_rules.join("; ")),
-            row.approval
-                .as_ref()
-                .map_or_else(String::new, |it| it.summary.clone()),
-            row.reports.len().to_string(),
-            row.records.to_string(),
-            row.paid.clone(),
-        ])
+        let record = CallRecord {
+            head: &row.head,
+            call: &row.call,
+            start: 0,
+            now_ns,
+        };
+        let target = row.target.unwrap_or_default().to_owned();
+        Some(csv_record(record.cells()?.into_iter().chain([target])))
     };
-    std::iter::once(csv_record(CSV_COLUMNS))
-        .chain(rows.iter().map(line))
+    let heading = csv_record(CallRecord::COLUMNS.into_iter().chain(["target"]));
+    std::iter::once(heading)
+        .chain(rows.iter().filter_map(line))
         .collect()
+}
+
+/// Returns how many rows may only repeat another: reports from after the fact that nothing links to a
+/// call of the same tool, which was asked for at that time in the same conversation.
+pub fn possible_repeats(rows: &[CallRow]) -> u64 {
+    let name = |row: &CallRow| {
+        let conversation = row.session.split('/').next().unwrap_or_default();
+        (
+            conversation.to_owned(),
+            row.tool.rsplit('/').next().unwrap_or_default().to_owned(),
+        )
+    };
+    let is_late_report = |row: &&CallRow| row.call.reports.iter().all(|it| it.is_unasked);
+
+    let mut asked = BTreeMap::<_, BTreeSet<_>>::new();
+    for row in rows
+        .iter()
+        .filter(|row| !row.call.reports.iter().any(|it| it.is_unasked))
+    {
+        let last = row
+            .call
+            .first_reports()
+            .last()
+            .map_or(0, |it| it.happened_unix_ns());
+        asked
+            .entry(name(row))
+            .or_default()
+            .insert((last, row.index.0));
+    }
+
+    let mut take_match = |row: &CallRow| {
+        let (times, at) = (asked.get_mut(&name(row))?, row.happened_unix_ns.0);
+        let near = (at.saturating_sub(SAME_CALL_WITHIN_NS), 0)
+            ..(at.saturating_add(SAME_CALL_WITHIN_NS), 0);
+        let found = *times.range(near).next()?;
+        times.take(&found)
+    };
+    rows.iter()
+        .filter(is_late_report)
+        .filter(|row| take_match(row).is_some())
+        .count() as u64
+}
+
+/// Counts calls, as in "3 calls", or "at most 3 calls" if some may repeat others.
+pub fn count_in_words(total: u64, possible_repeats: u64) -> String {
+    let count = describe::count(proofline_verifier::model::grouped(total), "call");
+    match possible_repeats {
+        0 => count,
+        some => format!("at most {count} ({some} reported afterwards may repeat others)"),
+    }
 }
 
 /// The calls among the entries of a query.
@@ -387,6 +407,8 @@ impl<'a> FoundCalls<'a> {
         let may_lack_entries = |attempt: &&Call| match attempt.first_report() {
             Some(first) if !self.heads.contains_key(&first.index) => false,
             _ if !has_whole_sessions => true,
+            // It may continue a call from before the window.
+            Some(first) if first.is_blocked() && self.filter.from_unix_ns.is_some() => true,
             _ => attempt
                 .retried_request()
                 .is_some_and(|it| self.calls.attempt_of(it).is_none()),
@@ -398,13 +420,20 @@ impl<'a> FoundCalls<'a> {
         let mut gap = (start == Some(Dimension::Resource) && attempts.clone().any(is_lost))
             .then(|| "an outcome has no session, so its call cannot be found".to_owned());
 
+        let of_guard =
+            |it: &'_ Call| Some(it.first_report()?.guards_session(&it.session)?.to_owned());
+        let guards = self
+            .calls
+            .attempts()
+            .filter(|it| it.first.is_some_and(|it| self.heads.contains_key(&it)));
         let sessions: BTreeSet<_> = attempts
-            .map(|it| &it.session)
+            .map(|it| it.session.clone())
+            .chain(guards.filter_map(of_guard).filter(|_| start.is_some()))
             .filter(|it| !it.is_empty())
             .collect();
         let keys: Vec<_> = sessions
             .into_iter()
-            .map(|id| lineage::key(self.tenant, Dimension::Session, id))
+            .map(|id| lineage::key(self.tenant, Dimension::Session, &id))
             .collect();
         let earliest = |from: u64| from.saturating_sub(CallFilter::RETRY_DELAY_MAX_NS);
         let window = Window {

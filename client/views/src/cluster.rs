@@ -115,11 +115,24 @@ pub async fn status(connection: &Connection) -> Result<WithBasis<ClusterStatus>>
 }
 
 impl ClusterStatus {
+    /// Describes what needs attention although the cluster works.
+    pub fn cautions(&self) -> Vec<String> {
+        let tenants = self.status.tenants_without_retention.iter();
+        let kept = tenants.map(|it| {
+            format!("tenant {it} stores content without a retention, so it is never deleted")
+        });
+        self.warnings.iter().cloned().chain(kept).collect()
+    }
+
     /// Describes what is wrong with the cluster, the most severe first.
     pub fn problems(&self) -> Vec<String> {
         let health = (self.health != ClusterHealth::Healthy).then(|| self.health.in_words());
         health
             .into_iter()
+            .chain(
+                self.unconfirmed
+                    .then(|| "every call is denied until the recovery is confirmed".to_owned()),
+            )
             .chain(self.recovery_unchecked.clone())
             .chain(node_problems(&self.status.nodes))
             .chain(unreached(&self.status.nodes))

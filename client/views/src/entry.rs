@@ -133,7 +133,14 @@ impl DecodedEntry {
     /// Names the verdict.
     pub fn verdict_label(&self) -> Option<&'static str> {
         if self.is_target_report() {
-            Some("SEEN BY TARGET")
+            Some(match self.event_body() {
+                Some(v1::event::Body::DataAccess(it))
+                    if it.status() == v1::OutcomeStatus::Denied =>
+                {
+                    "REFUSED BY TARGET"
+                }
+                _ => "SEEN BY TARGET",
+            })
         } else {
             self.verdict().map(describe::decision)
         }

@@ -286,6 +286,10 @@ impl Incident {
         self.steps.last().map(v1::IncidentStep::stage)
     }
 
+    pub fn is_open(&self) -> bool {
+        !self.has_reached(IncidentStage::Closed)
+    }
+
     pub fn has_reached(&self, stage: IncidentStage) -> bool {
         self.steps.iter().any(|step| step.stage() == stage)
     }

@@ -6,6 +6,7 @@ mod live;
 mod query;
 mod rejected;
 mod result;
+mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,10 +28,11 @@ use serde::{Serialize, Serializer};
 
 use self::blocked::Attempts;
 pub use self::{
-    live::{KeyUsage, LiveLineage, ProofStatus, SessionNode},
+    live::{LiveLineage, ProofStatus, SessionNode},
     query::{Window, WindowBound, default_export_scope, key, principal_key, target_key},
     rejected::SessionSpans,
     result::{Completeness, LineageLine, QueryResult, QuerySummary},
+    usage::{KeyUsage, Usage},
 };
 use crate::{basis::WithBasis, connection::Connection, error::unserved_log, json::Decimal, names};
 

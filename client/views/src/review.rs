@@ -8,12 +8,16 @@ mod purpose;
 mod reconciled;
 mod unexplained;
 
+use crate::clock::now_ns;
+use proofline_verifier::model::{
+    State,
+    fold::{Call, Calls, WholeCalls},
+};
 use std::fmt;
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::{ChainLink, Explanation, LinkName, explain};
-use proofline_ledger::approval_digest;
-use proofline_proto::v1::{self, Dimension, command::Action};
+use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::{EntryIndex, LogEntry, model};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -31,7 +35,7 @@ use crate::{
     connection::Connection,
     content::{self, ContentList, Prompts},
     describe,
-    entry::{command_of, operator_decision, session_of},
+    entry::operator_decision,
     json::{Decimal, Proto},
     lineage::{self, QueryResult, Window},
     targets::TargetReport,
@@ -41,12 +45,18 @@ use crate::{
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ActionExplanation {
     pub links: Vec<ExplanationLink>,
+    /// What became of the call, such as `refused`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state: Option<&'static str>,
+    /// The model that its agent reported.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub model: String,
     /// The links that the log lacks.
     absent: Vec<&'static str>,
     /// The prompt, the arguments and the result. Absent without the role for payloads.
     #[serde(skip_serializing_if = "ContentList::is_empty")]
     pub content: ContentList,
-    /// What operators answered to requests to approve this exact action, oldest first.
+    /// What operators answered to its requests, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub approvals: Vec<ApprovalAnswer>,
     /// Who ordered the containments that the action met or began.
@@ -70,40 +80,15 @@ pub struct ApprovalAnswer {
 }
 
 impl ApprovalAnswer {
-    /// Finds the answers to an intent's own request, and to earlier requests for the same action,
-    /// among a session's entries.
-    pub fn all<'a>(
-        intent: &LogEntry,
-        entries: impl IntoIterator<Item = &'a LogEntry>,
-    ) -> Vec<Self> {
-        let digest = intent.event.as_ref().and_then(|event| {
-            let Some(v1::event::Body::ActionIntent(call)) = &event.body else {
-                return None;
-            };
-            let agent = event.agent_id();
-            Some(
-                approval_digest(&event.tenant_id, session_of(intent), agent, call)
-                    .0
-                    .to_vec(),
-            )
-        });
-
+    /// Finds the answers of a call among some entries.
+    pub fn of_call<'a>(call: &Call, entries: impl IntoIterator<Item = &'a LogEntry>) -> Vec<Self> {
         let read = |entry: &LogEntry| {
-            let command = command_of(entry)?;
-            let (intent_index, answer) = model::ApprovalAnswer::of(&command)?;
-            let action_digest = match command {
-                Action::ResolveApproval(command) => command.action_digest,
-                Action::WithdrawApproval(command) => command.action_digest,
-                _ => return None,
-            };
-            let concerns = intent_index == intent.index.0
-                || (entry.index < intent.index && Some(action_digest) == digest);
-            concerns.then_some(Self {
-                answer: answer.label(),
+            let answer = call.answers.iter().find(|it| it.index == entry.index.0)?;
+            Some(Self {
+                answer: answer.kind().label(),
                 decision: Proto(operator_decision(entry)?),
             })
         };
-
         entries.into_iter().filter_map(read).collect()
     }
 }
@@ -144,6 +129,7 @@ pub async fn action(
 
     let key = lineage::key(&session.tenant_id, Dimension::Session, &session.session_id);
     let (mut entries, summary) = lineage::entries(vec![key], window, connection).await?;
+    let calls = WholeCalls::from(&Calls::from_iter(&entries));
     let commands: Vec<_> = entries
         .iter()
         .filter(|entry| entry.event.is_none())
@@ -204,10 +190,10 @@ pub async fn action(
     let decided = entries
         .into_iter()
         .find(|entry| Some(entry.index.into()) == decision_index);
-    let mut approvals: Vec<_> = decided
-        .iter()
-        .flat_map(|intent| ApprovalAnswer::all(intent, &commands))
-        .collect();
+    let call = calls
+        .containing(index)
+        .or(decision_index.and_then(|it| calls.containing(it.0)));
+    let mut approvals = call.map_or_else(Vec::new, |it| ApprovalAnswer::of_call(it, &commands));
     if let Some(scope) = decided
         .as_ref()
         .and_then(model::call::relations)
@@ -230,6 +216,8 @@ pub async fn action(
         basis: summary.basis(),
         value: ActionExplanation {
             links,
+            state: call.map(|it| State::of_call(it, now_ns()).name()),
+            model: call.map_or("", Call::model).to_owned(),
             absent,
             content,
             approvals,
@@ -263,7 +251,9 @@ async fn answers_to(
         purpose: purpose.to_owned(),
     };
     let (entries, _) = lineage::entries(vec![key], &window, connection).await?;
-    Ok(ApprovalAnswer::all(&intent, &entries))
+    let calls = WholeCalls::from(&Calls::from_iter(&entries));
+    let call = calls.containing(request);
+    Ok(call.map_or_else(Vec::new, |it| ApprovalAnswer::of_call(it, &entries)))
 }
 
 /// Returns the entries of a chain's action and outcome.

@@ -11,7 +11,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use anyhow::{Context as _, Result, anyhow};
 use proofline_ledger::{BundleFile, Mode, Rule, RuleProblem, RuleSet, unpack_bundle};
 use proofline_proto::v1::{self, Dimension};
-use proofline_verifier::{LogEntry, built_in_description, escape, rule_description};
+use proofline_verifier::{built_in_description, escape, rule_description};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -323,6 +323,8 @@ pub struct ActiveRules {
     pub tool_map_files: Vec<ToolMapFile>,
     /// The most severe first.
     pub rules: Vec<(Rule, v1::KeyCount)>,
+    /// The ids of the exceptions among them that have expired.
+    pub expired: Vec<String>,
     /// From when findings count as recent: a day before the load.
     pub since_unix_ns: u64,
     /// Positions of the rules with recent findings: the most severe first, then in stream order.
@@ -342,6 +344,11 @@ impl ActiveRules {
             .collect();
         let since_unix_ns = now_ns().saturating_sub(24 * HOUR_NS);
         let counts = lineage::count(&keys, since_unix_ns, connection).await?;
+        let expired = set
+            .iter()
+            .flat_map(|it| it.expired_exceptions(now_ns()))
+            .map(str::to_owned)
+            .collect();
 
         Ok(counts.map(|counts| Self {
             set: active.rule_set.map(|activation| activation.summary),
@@ -354,6 +361,7 @@ impl ActiveRules {
                 .map(|(position, _)| position)
                 .collect(),
             rules: rules.into_iter().zip(counts).collect(),
+            expired,
             since_unix_ns,
         }))
     }
@@ -363,50 +371,5 @@ impl ActiveRules {
         self.recent
             .iter()
             .filter_map(|position| self.rules.get(*position))
-    }
-
-    /// Returns whether an entry was judged by a newer set. An activation belongs to no tenant, so a
-    /// tenant's stream shows it only this way.
-    pub fn is_outdated_by(&self, entry: &LogEntry) -> bool {
-        let digest = entry
-            .decision
-            .as_ref()
-            .map(|decision| &decision.rule_set_digest)
-            .filter(|digest| !digest.is_empty());
-        digest.is_some_and(|digest| {
-            self.set
-                .as_ref()
-                .is_none_or(|set| entry.index.0 > set.activated_index && *digest != set.digest)
-        })
-    }
-
-    /// Counts the findings of a streamed entry, unless they are counted already.
-    pub fn apply(&mut self, entry: &LogEntry) {
-        for finding in entry
-            .decision
-            .iter()
-            .flat_map(|decision| &decision.findings)
-        {
-            let found = self
-                .rules
-                .iter_mut()
-                .enumerate()
-                .find(|(_, (rule, count))| {
-                    rule.id == finding.rule_id && count.last_index < entry.index.0
-                });
-            let Some((position, (_, count))) = found else {
-                continue;
-            };
-
-            if count.recent == 0 {
-                self.recent.push(position);
-            }
-            *count = v1::KeyCount {
-                entries: count.entries + 1,
-                recent: count.recent + 1,
-                last_index: entry.index.0,
-                last_unix_ns: entry.committed_unix_ns,
-            };
-        }
     }
 }

@@ -274,6 +274,11 @@ fn begin(
         }
     }
 
+    // A refusal would let the target go on, so the containment only loses its link.
+    let is_closed = Feature::ClosedIncidents.is_in(ledger.log.version)
+        && incidents::is_closed(writes, &requested.tenant_id, &request.incident_id)?;
+    let incident_id = if is_closed { "" } else { &request.incident_id };
+
     ledger.log.containments += 1;
     let id = ledger.log.containments;
     let mut case = CaseRow {
@@ -283,14 +288,14 @@ fn begin(
         began_unix_ns: ledger.log.now().0,
         released_by: None,
         reason: request.reason.clone(),
-        incident_id: request.incident_id.clone(),
+        incident_id: incident_id.to_owned(),
         incomplete,
         is_of_session_alone,
         in_use: in_use.clone(),
         issuers,
         own_hold: 0,
     };
-    if Feature::StandingErasures.is_in(ledger.log.version) && request.incident_id.is_empty() {
+    if Feature::StandingErasures.is_in(ledger.log.version) && incident_id.is_empty() {
         case.own_hold = ledger.log.holds + 1;
     }
     let added = add_targets(ledger, writes, id, &mut case, targets)?;
@@ -315,7 +320,7 @@ fn begin(
     };
     incidents::hold(ledger, writes, &hold);
 
-    incidents::note_containment(writes, &requested.tenant_id, &request.incident_id, id)?;
+    incidents::note_containment(writes, &requested.tenant_id, incident_id, id)?;
     Ok(id)
 }
 

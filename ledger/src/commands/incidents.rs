@@ -263,6 +263,18 @@ pub(crate) fn note_containment(
     Ok(())
 }
 
+pub(crate) fn is_closed(
+    writes: &WriteSet<'_>,
+    tenant: &str,
+    incident: &str,
+) -> Result<bool, StoreFault> {
+    if incident.is_empty() {
+        return Ok(false);
+    }
+    let row = writes.read::<IncidentRow>(Table::Incidents, &key::scoped(tenant, incident))?;
+    Ok(row.is_some_and(|row| row.reached() == IncidentStage::Closed))
+}
+
 /// Places a hold for a command or a containment.
 pub(crate) fn hold(ledger: &mut Ledger, writes: &mut WriteSet<'_>, row: &HoldRow) {
     ledger.log.holds += 1;

@@ -239,6 +239,15 @@ impl RuleSet {
         self.exceptions.iter().filter_map(problem).collect()
     }
 
+    /// Returns the ids of the exceptions that have expired by a time.
+    pub fn expired_exceptions(&self, now_unix_ns: u64) -> impl Iterator<Item = &str> {
+        let expired = self
+            .exceptions
+            .iter()
+            .filter(move |it| it.expires.0 <= now_unix_ns);
+        expired.map(|it| it.id.as_str())
+    }
+
     /// Returns the tenant of an exception; `None` for a rule.
     #[must_use]
     pub fn tenant_of(&self, id: &str) -> Option<&str> {

@@ -124,7 +124,7 @@ pub use trust::{Cosigner, TrustError, VerifiedCheckpoint, verify_cosigned_by};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::completeness::{
-        ListReader, MissingList, ProvenLists, WalkResult, link_keys, walk_of_subjects,
+        ListReader, MissingList, ProvenLists, WalkResult, is_unasked, link_keys, walk_of_subjects,
     };
     pub use crate::evidence::{DatedProof, ProvenDates};
 }

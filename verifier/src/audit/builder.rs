@@ -106,7 +106,7 @@ impl<'a> AuditBuilder<'a> {
         audit.has_own_entry |=
             tenant.as_ref() == Some(&audit.query.tenant_id) && kinds != [EntryKind::Read];
         if audit.scope.sample.is_some() {
-            self.sessions.add(entry, exact, &audit.proof.sample);
+            self.sessions.add(entry, exact);
         }
 
         // A review is signed off after its period. Nothing else counts from then.
@@ -157,9 +157,10 @@ impl<'a> AuditBuilder<'a> {
             }
         }
 
+        let (population, drawn) = audit.draw();
+        audit.population = population;
         (audit.sample, audit.with_content) =
-            self.sessions
-                .chains(&audit.proof.sample, &audit.approvals, payloads);
+            self.sessions.chains(&drawn, &audit.approvals, payloads);
         audit.approvals.forget_before(context.start);
 
         let query = &audit.query;
@@ -203,7 +204,7 @@ impl<'a> AuditBuilder<'a> {
         {
             let audit = &self.audit;
             if audit.scope.sample.is_some() {
-                self.sessions.add(&entry, exact, &audit.proof.sample);
+                self.sessions.add(&entry, exact);
             }
             match audit.proof.placement(&entry, &audit.query) {
                 Placement::After => (),

@@ -127,15 +127,15 @@ impl Audit {
             .map(|(_, tally)| tally.events)
             .fold(0, u64::saturating_add);
 
-        let start = self.proof.context.start.index;
-        let retries = count(self.folded.calls.attempts(), |it| {
-            it.first >= Some(start) && it.retried_request().is_some()
-        });
+        let repeats = self.later_attempts().len() as u64;
         let details = [
             format!("among {}", markup::count(self.events(), "event", "events")),
-            parts([(retries, "of them the retry of an approved call")]),
+            parts([(repeats, "repeats and retries are not counted")]),
         ];
-        (counted.max(self.proof.actions), joined(details))
+        (
+            counted.max(self.proof.actions).saturating_sub(repeats),
+            joined(details),
+        )
     }
 
     fn count_agents(&self) -> Count {
@@ -230,7 +230,11 @@ impl Audit {
     }
 
     fn count_refusals(&self) -> Count {
-        let refusals = self.calls.refusals();
+        let later = self.later_attempts();
+        let refusals = self
+            .calls
+            .refusals()
+            .filter(|it| !later.contains(&it.at.index));
         let late = count(refusals.clone(), |call| call.is_unasked);
         let denied = count(refusals.clone(), |call| {
             !call.is_unasked && call.verdict == Verdict::Deny

@@ -15,6 +15,7 @@ use super::relations::UnmatchedOutcome;
 use super::tables::{CallCells, RanRow};
 use crate::model::Recount;
 use crate::model::call::{self, BlockedCall};
+use crate::model::call_record::CallHead;
 use crate::model::fold::{Call, Calls, Fate, Report};
 use crate::model::released::CallTally;
 
@@ -28,6 +29,7 @@ pub(super) struct FoldedCalls {
 #[derive(Clone, Debug)]
 struct ReportCells {
     cells: CallCells,
+    head: CallHead,
     activity: Option<String>,
     purpose: String,
     tool: String,
@@ -36,6 +38,10 @@ struct ReportCells {
 impl FoldedCalls {
     pub(super) fn cells(&self, report: &Report) -> Option<&CallCells> {
         self.reports.get(&report.index).map(|it| &it.cells)
+    }
+
+    pub(super) fn head(&self, call: &Call) -> Option<&CallHead> {
+        Some(&self.reports.get(&call.first_reports().next()?.index)?.head)
     }
 
     /// Returns an attempt by its first blocked report.
@@ -78,6 +84,7 @@ impl Audit {
         if let Some(intent) = call::intent(entry) {
             let cells = ReportCells {
                 cells: CallCells::of(entry),
+                head: CallHead::new(entry).unwrap_or_default(),
                 activity: activity_of(entry),
                 purpose: entry.purpose_ids().next().unwrap_or("").to_owned(),
                 tool: call::tool_name(intent).to_owned(),

@@ -6,7 +6,7 @@
 use super::Audit;
 
 /// The version of the tables that an export writes.
-pub const AUDIT_LAYOUT: u32 = 5;
+pub const AUDIT_LAYOUT: u32 = 6;
 
 /// Declares [`Difference`] from a table of layouts and what each changes.
 macro_rules! differences {
@@ -65,6 +65,10 @@ differences! {
         ReachPeriods,
         /// A pack lists the retention, approvers and collectors in force.
         SettingsTable,
+    }
+    6 => {
+        /// A call is one row however often it was asked for, and the sample is drawn from these rows.
+        WholeCalls,
     }
 }
 

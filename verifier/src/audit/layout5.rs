@@ -17,9 +17,17 @@ impl Audit {
     pub(super) fn further_tables(&self) -> Vec<Table> {
         let start = self.proof.context.start.index;
         let in_pack = |difference| self.scope.pack && self.has(difference);
+        let has_records = self.has(Difference::WholeCalls);
 
         let tables = [
-            self.has_calls_table().then(|| self.calls_table()),
+            self.has_calls_table().then(|| {
+                if has_records {
+                    self.call_records()
+                } else {
+                    self.calls_table()
+                }
+            }),
+            (self.has_calls_table() && has_records).then(|| self.call_resources()),
             in_pack(Difference::SettingsTable).then(|| self.settings.table(start)),
             in_pack(Difference::ErasureRequests).then(|| self.erasure_table()),
         ];
@@ -54,12 +62,17 @@ impl Audit {
 
     fn calls_table(&self) -> Table {
         let start = self.proof.context.start.index;
-        let rows = self.folded.calls.whole().into_iter().filter_map(|call| {
-            let is_of_period = call.first_reports().any(|it| it.index >= start);
-            let first = self.folded.cells(call.first_reports().next()?)?;
-            let strictest = self.folded.cells(call.strictest()?)?;
-            (is_of_period && !call.is_self_test()).then_some((call, first, strictest))
-        });
+        let rows = self
+            .folded
+            .calls
+            .whole_in_layout_5()
+            .into_iter()
+            .filter_map(|call| {
+                let is_of_period = call.first_reports().any(|it| it.index >= start);
+                let first = self.folded.cells(call.first_reports().next()?)?;
+                let strictest = self.folded.cells(call.strictest()?)?;
+                (is_of_period && !call.is_self_test()).then_some((call, first, strictest))
+            });
         let rows: Vec<CallRow<'_>> = rows.collect();
 
         let reports = |call: &Call| {

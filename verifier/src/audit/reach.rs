@@ -124,7 +124,11 @@ impl Audit {
             };
         }
 
-        let mut tally = QuantityTally::default();
+        let mut tally = if self.has(Difference::WholeCalls) {
+            QuantityTally::default()
+        } else {
+            QuantityTally::of_layout_5()
+        };
         entries.for_each(|entry| tally.add(&entry));
         WalkedReach {
             reach: Reach {

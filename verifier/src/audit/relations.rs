@@ -105,6 +105,7 @@ impl Audit {
         of_calls.extend(self.missing_for_judgements(lists));
         of_calls.extend(self.missing_for_chains(lists));
         of_calls.extend(self.missing_for_retries(lists));
+        of_calls.extend(self.missing_for_earlier_calls(lists));
 
         let mut groups = vec![of_calls, self.missing_for_reaches(lists)];
         groups.extend(self.missing_for_targets(lists));

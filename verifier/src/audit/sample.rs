@@ -83,7 +83,7 @@ impl Sessions {
         }
     }
 
-    pub(super) fn add(&mut self, entry: &LogEntry, exact: &Bytes, sample: &[(u64, EntryIndex)]) {
+    pub(super) fn add(&mut self, entry: &LogEntry, exact: &Bytes) {
         let session = match &entry.session {
             _ if entry.event.is_none() => return,
             Some(place) => place.session_id.clone(),
@@ -91,10 +91,7 @@ impl Sessions {
             None => format!("\n{}", entry.index),
         };
 
-        if sample
-            .binary_search_by_key(&entry.index, |(_, index)| *index)
-            .is_ok()
-        {
+        if call::intent(entry).is_some() {
             self.of_action.insert(entry.index, session.clone());
         }
         self.events.entry(session).or_default().push(exact.clone());

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use proofline_proto::v1::{Finding, FindingKind, Severity, Verdict};
+use proofline_proto::v1::{Finding, FindingKind, Severity};
 
 use super::timeline::{DisplayOptions, TimelineRow};
 use crate::control::built_in_description;
@@ -50,17 +50,13 @@ impl Findings {
                 found.first.push(row.index);
             }
         }
-        let is_allowed = matches!(row.verdict, Verdict::Allow | Verdict::Unspecified);
-        if !is_allowed && !row.awaits_confirmation() && !row.is_contained_outcome() {
-            self.add_stopped(row);
-        }
     }
 
-    fn add_stopped(&mut self, row: &TimelineRow) {
+    pub(super) fn add_stopped(&mut self, row: &TimelineRow) {
         let alike = self
             .stopped
             .iter()
-            .filter(|(known, _)| known.verdict == row.verdict)
+            .filter(|(known, _)| known.state == row.state)
             .count();
         match self
             .stopped
@@ -95,7 +91,7 @@ impl Findings {
                 .to_owned();
         }
         let mut stopped: Vec<_> = self.stopped.iter().collect();
-        stopped.sort_by_key(|(row, _)| (row.verdict, row.index));
+        stopped.sort_by_key(|(row, _)| (row.state, row.index));
         let rows: String = stopped
             .into_iter()
             .map(|(row, more)| denial(row, *more, options, rules))
@@ -109,7 +105,7 @@ impl Findings {
             String::new()
         };
         let head = "<tr><th>Entry</th><th>Observed</th><th>Agent</th><th>On behalf \
-                    of</th><th>Action</th><th>Verdict</th><th>Reason</th></tr>";
+                    of</th><th>Action</th><th>State</th><th>Reason</th></tr>";
         format!(
             "<h2>Denials</h2><table><thead>{head}</thead><tbody>{rows}</tbody></table>{further}\n"
         )
@@ -179,7 +175,7 @@ fn denial(row: &TimelineRow, more: u64, options: DisplayOptions, rules: &RuleHis
         safe(&row.agent),
         row.initiator.html(options),
         safe(&row.action),
-        row.verdict_html(),
+        row.state_html(),
         reasons(row, rules)
     )
 }

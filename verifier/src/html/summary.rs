@@ -1,10 +1,11 @@
 //! The summary of a file's section: title, the two verdicts, and one paragraph.
 
+use crate::model::StateCounts;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proofs::{Completeness, LineageQuery, dimension_name};
-use proofline_proto::v1::{Dimension, Verdict};
+use proofline_proto::v1::Dimension;
 
 use super::timeline::{DisplayOptions, Initiator, TimelineRow};
 use crate::describe::QuantityTally;
@@ -25,8 +26,9 @@ const NAME_CHARACTERS: usize = 60;
 pub(super) struct Summary {
     pub(super) quantities: QuantityTally,
     events: u64,
-    denied: u64,
-    waiting: u64,
+    pub(super) calls: StateCounts,
+    /// The other events that the ledger denied or held.
+    pub(super) blocked_events: u64,
     /// The first and the last time, by the clocks of the collectors.
     happened: Option<(u64, u64)>,
     /// Event counts by agent and initiator.
@@ -136,13 +138,6 @@ impl Summary {
         }
 
         self.events += 1;
-        match row.verdict {
-            Verdict::Deny if row.is_contained_outcome() => {}
-            Verdict::Deny => self.denied += 1,
-            Verdict::RequireApproval if row.awaits_confirmation() => {}
-            Verdict::RequireApproval | Verdict::StepUp => self.waiting += 1,
-            Verdict::Allow | Verdict::Unspecified => {}
-        }
         if let Some(at) = row.happened_unix_ns {
             let (from, to) = self.happened.unwrap_or((at, at));
             self.happened = Some((from.min(at), to.max(at)));
@@ -264,15 +259,20 @@ impl Summary {
             "The ledger recorded {}",
             count(self.events, "event", "events")
         );
-        match (self.denied, self.waiting) {
-            (0, 0) => format!("{recorded} and denied none."),
-            (denied, 0) => format!("{recorded} and denied <strong>{denied}</strong>."),
-            (denied, waiting) => {
-                format!(
-                    "{recorded}, denied <strong>{denied}</strong>, and required approval or a new \
-                     sign-in for <strong>{waiting}</strong>."
-                )
-            }
+        let calls = match self.calls.total() {
+            0 => "no call".to_owned(),
+            total => format!(
+                "{}: <strong>{}</strong>",
+                count(total, "call", "calls"),
+                self.calls
+            ),
+        };
+        match self.blocked_events {
+            0 => format!("{recorded}, with {calls}."),
+            others => format!(
+                "{recorded}, with {calls}. It denied or held <strong>{}</strong>.",
+                count(others, "other event", "other events")
+            ),
         }
     }
 

@@ -1,9 +1,9 @@
 //! The timeline table, with one row for each entry.
 
+use crate::model::{Concern, State};
 use std::cmp::Reverse;
 
 use proofline_proofs::{DisclosedPayloads, LogEntry};
-use proofline_proto::built_in;
 use proofline_proto::units::DAY_NS;
 use proofline_proto::v1::{self, Verdict};
 use v1::entry_core::Body;
@@ -35,15 +35,16 @@ pub(super) struct TimelineRow {
     pub(super) initiator: Initiator,
     pub(super) session: String,
     pub(super) action: String,
-    pub(super) verdict: Verdict,
+    verdict: Verdict,
+    pub(super) state: Option<State>,
     /// Most severe first.
     pub(super) findings: Vec<v1::Finding>,
     /// The digest of the rules that made them.
     pub(super) rule_set: Vec<u8>,
     pub(super) is_event: bool,
+    pub(super) is_call: bool,
     pub(super) is_containment: bool,
-    is_target_report: bool,
-    is_outcome: bool,
+
     vantage: &'static str,
     records: u64,
     /// That of each report of the call.
@@ -74,19 +75,6 @@ impl Initiator {
 }
 
 impl TimelineRow {
-    /// Returns whether the ledger left it to the agent to ask its user.
-    pub(super) fn awaits_confirmation(&self) -> bool {
-        self.verdict == Verdict::RequireApproval
-            && built_in::is_among(built_in::AWAITS_CONFIRMATION, &self.findings)
-    }
-
-    /// Returns whether it is an outcome that a containment covered. Its verdict stopped no call.
-    pub(super) fn is_contained_outcome(&self) -> bool {
-        self.is_outcome
-            && self.verdict == Verdict::Deny
-            && built_in::is_among("built-in/contained", &self.findings)
-    }
-
     pub(super) fn of(entry: &LogEntry) -> Self {
         let event = entry.event.as_ref();
         let attribution = event.and_then(|event| event.attribution.as_ref());
@@ -127,8 +115,7 @@ impl TimelineRow {
                 .as_ref()
                 .filter(|_| !event.is_some_and(is_report))
                 .map_or(Verdict::Unspecified, v1::Decision::verdict),
-            is_target_report: event.is_some_and(is_report),
-            is_outcome: call::outcome(entry).is_some(),
+            state: State::of_entry(entry, None, 0),
             findings,
             rule_set: entry
                 .decision
@@ -136,6 +123,7 @@ impl TimelineRow {
                 .flat_map(|decision| decision.rule_set_digest.clone())
                 .collect(),
             is_event: event.is_some(),
+            is_call: call::intent(entry).is_some(),
             is_containment: matches!(entry.body, Body::Containment(_)),
             vantage: event.map_or("", |event| describe::vantage(event.vantage())),
             records: event
@@ -150,7 +138,8 @@ impl TimelineRow {
         let verdict = if by.verdict == self.verdict {
             String::new()
         } else {
-            format!(", {}", verdict(by.verdict))
+            by.state
+                .map_or_else(String::new, |state| format!(", {state}"))
         };
         self.action += &format!(
             "; also reported by {} (entry {}{verdict})",
@@ -163,7 +152,7 @@ impl TimelineRow {
     pub(super) fn is_like(&self, other: &Self) -> bool {
         let same_actor = self.agent == other.agent && self.initiator == other.initiator;
         same_actor
-            && self.verdict == other.verdict
+            && self.state == other.state
             && self.action == other.action
             && self.findings == other.findings
     }
@@ -177,20 +166,15 @@ impl TimelineRow {
         day_and_time(self.time())
     }
 
-    pub(super) fn verdict_html(&self) -> String {
-        if self.is_target_report {
-            return "<span class=\"note\">seen by target</span>".to_owned();
-        }
-        if self.is_contained_outcome() {
-            return "<span class=\"wait\">after containment</span>".to_owned();
-        }
-
-        let class = match self.verdict {
-            Verdict::Deny => "deny",
-            Verdict::RequireApproval | Verdict::StepUp => "wait",
-            Verdict::Allow | Verdict::Unspecified => "note",
-        };
-        format!("<span class=\"{class}\">{}</span>", verdict(self.verdict))
+    pub(super) fn state_html(&self) -> String {
+        self.state.map_or_else(String::new, |state| {
+            let class = match state.concern() {
+                Concern::Grave => "deny",
+                Concern::Open => "wait",
+                Concern::None => "note",
+            };
+            format!("<span class=\"{class}\">{state}</span>")
+        })
     }
 
     /// Returns the group header: day, agent and initiator. Consecutive rows with the same header
@@ -232,7 +216,7 @@ impl TimelineRow {
             self.index,
             self.happened_unix_ns.map(time_of_day).unwrap_or_default(),
             safe(&self.action) + &records,
-            self.verdict_html(),
+            self.state_html(),
             self.most_severe_finding()
         )
     }
@@ -291,17 +275,7 @@ pub(super) fn timeline(
          the collector reported; <em>Committed</em> is the time that the ledger recorded the \
          entry, by the cluster's clock.</p><table \
          class=\"timeline\"><thead><tr><th>Entry</th><th>Observed</th><th>Committed</\
-         th><th>Action</th><th>Verdict</th><th>Findings</th></tr></thead><tbody>{body}</tbody></\
+         th><th>Action</th><th>State</th><th>Findings</th></tr></thead><tbody>{body}</tbody></\
          table>{more}\n"
     )
-}
-
-fn verdict(verdict: Verdict) -> &'static str {
-    match verdict {
-        Verdict::Unspecified => "no verdict",
-        Verdict::Allow => "allowed",
-        Verdict::Deny => "denied",
-        Verdict::RequireApproval => "needs approval",
-        Verdict::StepUp => "needs new sign-in",
-    }
 }

@@ -1,5 +1,6 @@
 //! What one agent used, compared with what it was granted at the time.
 
+use super::fold::Call;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proofs::{Activity, ActivityClass, EventRun, LogEntry, Moment};
@@ -137,7 +138,7 @@ impl AgentAccess {
             };
             access.count(&call, grants);
             if call.fate == Fate::Ran {
-                access.add_details(entry, grants);
+                access.add_details(entry, attempt, grants);
             }
         }
         access
@@ -270,7 +271,7 @@ impl AgentAccess {
     }
 
     /// Adds what only the entry of a call shows: its risk and its resources.
-    fn add_details(&mut self, entry: &LogEntry, grants: &Grants) {
+    fn add_details(&mut self, entry: &LogEntry, attempt: &Call, grants: &Grants) {
         let Some(intent) = call::intent(entry) else {
             return;
         };
@@ -281,15 +282,14 @@ impl AgentAccess {
         let tool = self.uses_of(call::tool_name(intent), purpose);
         tool.tier = tool.tier.max(tier);
 
-        for resource in intent
-            .resources
-            .iter()
-            .filter(|resource| !resource.uri.is_empty())
-        {
-            let uses = self.resources.entry(resource.uri.clone()).or_default();
+        let of_results = attempt.ends.iter().flat_map(|it| &it.resources);
+        let named =
+            BTreeSet::from_iter(intent.resources.iter().map(|it| &it.uri).chain(of_results));
+        for uri in named.into_iter().filter(|it| !it.is_empty()) {
+            let uses = self.resources.entry(uri.clone()).or_default();
             uses.add(
                 &EventRun::single(at),
-                grants.judge_resource(purpose, &resource.uri, at),
+                grants.judge_resource(purpose, uri, at),
             );
             uses.tier = uses.tier.max(tier);
         }

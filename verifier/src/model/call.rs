@@ -44,6 +44,13 @@ pub fn tool_name(intent: &v1::ActionIntent) -> &str {
     intent.tool.as_ref().map_or("", |tool| &tool.name)
 }
 
+/// Returns the model that an event's agent reported; empty if it named none.
+#[must_use]
+pub fn model(entry: &LogEntry) -> &str {
+    let agent = entry.event.as_ref().and_then(v1::Event::agent);
+    agent.map_or("", |it| &it.model_name)
+}
+
 /// Returns the index of the first report of what an entry reports.
 #[must_use]
 pub fn first_report(entry: &LogEntry) -> u64 {

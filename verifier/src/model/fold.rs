@@ -10,7 +10,7 @@
 //! | an answer to an approval request | the calls that made, repeated or used the request |
 //! | a forced seal | the calls of its session that may have run, and have no outcome |
 //!
-//! The ledger counts a held call and its retry after the approval as two calls, which are *attempts*
+//! The ledger counts a held call, its repeats and its retry as separate calls, which are *attempts*
 //! here. [`Calls::attempts`] keeps them apart, and [`Calls::whole`] gives them as one call.
 //!
 //! For example, a hook reports a payment in entry 10, and is allowed. A gateway reports it again in
@@ -19,6 +19,7 @@
 
 mod call;
 mod part;
+mod whole;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,7 @@ use proofline_proofs::LogEntry;
 
 pub use self::call::{Approval, Call, Fate};
 pub use self::part::{Answer, End, Part, Report};
-use super::approvals::APPROVAL_WAIT_NS;
+pub use self::whole::WholeCalls;
 
 /// A session, and an event id or an action digest in it.
 type Name = (String, Vec<u8>);
@@ -85,9 +86,9 @@ impl Calls {
     /// Adds what an entry of a session says.
     pub fn add_part(&mut self, session: &str, part: Part) {
         match part {
-            Part::Report(Report { index, .. }) | Part::End(End { index, .. })
-                if self.keys.contains_key(&index) => {}
-            Part::Report(report) => self.add_report(session, report),
+            Part::Report(report) if self.keys.contains_key(&report.index) => {}
+            Part::End(end) if self.keys.contains_key(&end.index) => {}
+            Part::Report(report) => self.add_report(session, *report),
             Part::End(end) => self.add_end(session, end),
             Part::Seal(end) => drop(self.seals.insert(session.to_owned(), end)),
             Part::Answer(answer) => {
@@ -128,43 +129,6 @@ impl Calls {
                     || named.is_some_and(|it| !it.reports.is_empty())
             }
         }
-    }
-
-    /// Returns the calls in the same order, each with all its attempts and its answers.
-    #[must_use]
-    pub fn whole(&self) -> Vec<Call> {
-        let mut calls = BTreeMap::<_, Call>::new();
-        for (key, attempt) in &self.attempts {
-            let key = self.first_attempt(key);
-            let call = calls
-                .entry(key.clone())
-                .or_insert_with(|| Call::new(&key, &attempt.session));
-            attempt
-                .reports
-                .iter()
-                .for_each(|it| call.add_report(it.clone()));
-            attempt.ends.iter().for_each(|it| call.add_end(it.clone()));
-        }
-
-        let with_answers = |mut call: Call| {
-            let requests: BTreeSet<_> = call
-                .reports
-                .iter()
-                .filter_map(|report| self.request_of(&call.session, report))
-                .collect();
-            for request in requests {
-                let answers = self.answers.range((request, 0)..=(request, u64::MAX));
-                call.answers.extend(answers.map(|(_, it)| it.clone()));
-            }
-            call.answers.sort_by_key(|answer| answer.index);
-
-            let is_open = call.outcome().is_none() && call.fate() == Fate::Ran;
-            if let Some(seal) = self.seals.get(&call.session).filter(|_| is_open) {
-                call.add_end(seal.clone());
-            }
-            call
-        };
-        calls.into_values().map(with_answers).collect()
     }
 
     fn add_report(&mut self, session: &str, report: Report) {
@@ -251,45 +215,6 @@ impl Calls {
         self.attempts
             .entry(key)
             .or_insert_with_key(|key| Call::new(key, session))
-    }
-
-    /// Follows a retry back to the attempt whose request it used.
-    fn first_attempt(&self, key: &AttemptKey) -> AttemptKey {
-        let mut key = key.clone();
-        while let Some(request) = self.attempts.get(&key).and_then(Call::retried_request) {
-            let own = AttemptKey::FirstReport(request);
-            let earlier = self.keys.get(&request).cloned().unwrap_or(own);
-            if earlier >= key {
-                break;
-            }
-            key = earlier;
-        }
-        key
-    }
-
-    /// Returns the request that a report used or made. One that only repeated a waiting request shares
-    /// the next answer for its action.
-    fn request_of(&self, session: &str, report: &Report) -> Option<u64> {
-        if report.action_digest.is_empty() {
-            return report.used_request.filter(|_| !report.is_in_scope);
-        }
-
-        let own = (report.index, 0)..=(report.index, u64::MAX);
-        if self.answers.range(own).next().is_some() {
-            return Some(report.index);
-        }
-        let action = (session.to_owned(), report.action_digest.clone());
-        let (index, request) = *self
-            .answered_actions
-            .get(&action)?
-            .range((report.index, 0)..)
-            .next()?;
-        let answer = self.answers.get(&(request, index))?;
-
-        let waited_ns = answer
-            .committed_unix_ns
-            .saturating_sub(report.committed_unix_ns);
-        (waited_ns <= APPROVAL_WAIT_NS && !answer.is_withdrawal).then_some(request)
     }
 }
 

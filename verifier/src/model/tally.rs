@@ -39,9 +39,18 @@ pub struct QuantityTally {
     target_credentials: BTreeMap<u64, String>,
     /// The session that was granted each access token. A token's uses count for that session.
     tokens: BTreeMap<String, String>,
+    /// Layout 5 counts attempts, where later ones count whole calls.
+    is_of_layout_5: bool,
 }
 
 impl QuantityTally {
+    pub(crate) fn of_layout_5() -> Self {
+        Self {
+            is_of_layout_5: true,
+            ..Self::default()
+        }
+    }
+
     /// Counts an entry. Entries may come in any order, and more than once.
     pub fn add(&mut self, entry: &LogEntry) {
         self.calls.add(entry);
@@ -87,9 +96,11 @@ impl QuantityTally {
     #[doc(hidden)]
     #[must_use]
     pub fn despite_block(&self) -> Totals {
-        let attempts = self.calls.attempts();
-        let blocked = attempts.filter(|it| it.run_despite_block().is_some());
-        lower_bound(blocked.filter_map(|it| self.count(it)))
+        let blocked = self
+            .units()
+            .into_iter()
+            .filter(|it| it.run_despite_block().is_some());
+        lower_bound(blocked.filter_map(|it| self.count(&it)))
     }
 
     /// Returns whether reports that the ledger did not link may be one call or two.
@@ -119,10 +130,18 @@ impl QuantityTally {
         &self.calls
     }
 
+    fn units(&self) -> Vec<Call> {
+        if self.is_of_layout_5 {
+            self.calls.attempts().cloned().collect()
+        } else {
+            self.calls.whole()
+        }
+    }
+
     fn counted(&self) -> impl Iterator<Item = Counted> {
         let accesses = self.accesses.iter();
         let accesses = accesses.map(|(index, it)| self.in_session_of_token(it.clone(), *index));
-        let calls = self.calls.attempts().filter_map(|it| self.count(it));
+        let calls = self.units().into_iter().filter_map(|it| self.count(&it));
         calls.chain(accesses)
     }
 

@@ -288,11 +288,11 @@ impl AuditFile<'_> {
             }
         };
 
-        let drawn = u64::from(sample.size).min(population);
+        let drawn = audit.sampled();
         Some(Fact {
             name: "sample",
             value: format!(
-                "{drawn} of {} actions, by the seed {:?}; {fixed}",
+                "{drawn} of {} calls, by the seed {:?}; {fixed}",
                 grouped(population),
                 sample.seed
             ),

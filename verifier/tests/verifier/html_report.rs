@@ -117,8 +117,7 @@ fn session_page_has_answer_first_proofs_last() {
         "Completeness: complete",
         "Agent <strong>planner</strong> acted for <strong>u-7</strong> on 14 November 2023, \
          22:13:20 to 22:13:20",
-        "recorded 3 events, denied <strong>1</strong>, and required approval or a new sign-in for \
-         <strong>1</strong>.",
+        "recorded 3 events, with 3 calls: <strong>1 denied, 1 waiting, 1 allowed</strong>.",
         "The record is complete and unaltered.",
         "Monitoring gap: s-main, from 2023-11-14T22:13:20Z on.",
         "<h2>Denials",
@@ -170,7 +169,7 @@ fn outcome_after_a_containment_is_no_denial() {
 
     let page = page(&world, &[(D::Session, "s-main")]);
     for part in [
-        "and denied none.",
+        "with 1 call: <strong>1 allowed</strong>.",
         "No actions were denied",
         ">after containment<",
     ] {

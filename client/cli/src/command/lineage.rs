@@ -5,7 +5,12 @@ mod csv;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use proofline_ocsf::OcsfEntry;
+use proofline_proto::v1::Dimension;
 use proofline_verifier::AnswerEntry;
+use proofline_verifier::{
+    LogEntry,
+    model::fold::{Calls, WholeCalls},
+};
 use proofline_views::{
     self as views, Connection,
     entry::DecodedEntry,
@@ -89,6 +94,7 @@ pub(super) async fn run(
     }
 
     let mut rows = Vec::new();
+    let mut calls = Calls::default();
     let mut findings = FindingCounts::default();
     let mut given = 0;
     let traced = views::lineage::trace(walk.clone(), reach.purpose.clone(), connection, |traced| {
@@ -99,6 +105,9 @@ pub(super) async fn run(
                 .get(&log)
                 .expect("an entry comes after its checkpoint");
             let decoded = DecodedEntry::new(bytes)?;
+            if shown == EntryFormat::Text {
+                calls.add(&found.entry);
+            }
             if matches_filter(&filter, &decoded) {
                 given += 1;
                 findings.add(decoded.findings());
@@ -114,9 +123,19 @@ pub(super) async fn run(
     })
     .await?;
 
-    rows.sort_by_key(|row| row.index);
+    rows.sort_by_key(|(row, _)| row.index);
     if shown == EntryFormat::Text {
-        print_text(&entry_table(rows))?;
+        // An answer has the key of its session, and no other.
+        let mut starts = walk.question.iter().flat_map(|it| &it.starts);
+        let has_answers =
+            starts.all(|it| it.dimension() == Dimension::Session) && reach.to.is_none();
+        let calls = WholeCalls::from(&calls);
+        let calls = has_answers.then_some(&calls);
+        print_text(&entry_table(
+            rows.into_iter()
+                .map(|(row, entry)| row.labelled(&entry, calls))
+                .collect(),
+        ))?;
         print_text(&findings.in_words(connection).await)?;
     }
 
@@ -149,10 +168,10 @@ fn show(
     decoded: &DecodedEntry,
     origin: &str,
     shown: EntryFormat,
-    rows: &mut Vec<EntryRow>,
+    rows: &mut Vec<(EntryRow, LogEntry)>,
 ) -> Result<()> {
     match shown {
-        EntryFormat::Text => rows.push(decoded.into()),
+        EntryFormat::Text => rows.push((decoded.into(), found.entry.clone())),
         EntryFormat::Json => print_json(decoded)?,
         EntryFormat::Csv => print_text(&csv::line(found, decoded))?,
         EntryFormat::Ocsf if found.entry.event.is_none() => (),

@@ -301,6 +301,12 @@ async fn action(explanation: &ActionExplanation, connection: &Connection) -> Str
         )
     };
     let content: String = explanation.content.0.iter().map(block).collect();
+    let facts = [
+        ("model", explanation.model.as_str()),
+        ("state", explanation.state.unwrap_or_default()),
+    ];
+    let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());
+    let rows = rows.chain(facts.map(|(name, value)| [name, "-", value].map(str::to_owned)));
     table(["LINK", "ENTRY", "WHAT"], rows) + &findings.in_words(connection).await + &content
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod blast_radius;
 pub(super) mod filter;
 
+use proofline_verifier::model::fold::{Calls, WholeCalls};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -322,7 +323,12 @@ async fn show(
         findings.add(entry.findings());
     }
 
-    let entries = entry_table(detail.entries.iter().map(EntryRow::from).collect());
+    let calls = WholeCalls::from(&Calls::from_iter(&detail.log_entries));
+    let both = detail.entries.iter().zip(&detail.log_entries);
+    let entries = entry_table(
+        both.map(|(decoded, entry)| EntryRow::from(decoded).labelled(entry, Some(&calls)))
+            .collect(),
+    );
     let transcript = transcript(&detail.log_entries, &detail.content);
     Ok(CommandOutput::new(
         format!(

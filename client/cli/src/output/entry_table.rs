@@ -2,12 +2,19 @@
 
 use jiff::Timestamp;
 use proofline_proto::units::HOUR_NS;
+use proofline_verifier::{
+    LogEntry,
+    model::{State, fold::WholeCalls},
+};
+use proofline_views::clock::now_ns;
 use proofline_views::entry::DecodedEntry;
 
 use super::whole_lines;
 
-const COLUMNS: usize = 6;
-const HEADINGS: [&str; COLUMNS] = ["ENTRY", "HAPPENED", "AGENT", "PERSON", "EVENT", "VERDICT"];
+const COLUMNS: usize = 7;
+const HEADINGS: [&str; COLUMNS] = [
+    "ENTRY", "HAPPENED", "AGENT", "PERSON", "EVENT", "VERDICT", "STATE",
+];
 
 /// What the table shows of one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +25,7 @@ pub(crate) struct EntryRow {
     initiator: String,
     action: String,
     verdict: String,
+    state: Option<State>,
 }
 
 impl From<&DecodedEntry> for EntryRow {
@@ -36,6 +44,18 @@ impl From<&DecodedEntry> for EntryRow {
                 .unwrap_or_default(),
             action: entry.action(),
             verdict: verdict_cell(entry),
+            state: None,
+        }
+    }
+}
+
+impl EntryRow {
+    /// Adds the label that the entry has among these calls.
+    pub(crate) fn labelled(self, entry: &LogEntry, calls: Option<&WholeCalls>) -> Self {
+        let call = calls.and_then(|it| it.containing(self.index));
+        Self {
+            state: State::of_entry(entry, call, now_ns()),
+            ..self
         }
     }
 }
@@ -85,6 +105,7 @@ pub(crate) fn entry_table(rows: Vec<EntryRow>) -> String {
             row.initiator,
             row.action,
             row.verdict,
+            row.state.map_or_else(String::new, |it| it.to_string()),
         ]
     });
     whole_lines(HEADINGS, cells)
@@ -184,7 +205,7 @@ mod tests {
         assert_eq!(
             lines,
             [
-                "ENTRY HAPPENED AGENT PERSON EVENT VERDICT",
+                "ENTRY HAPPENED AGENT PERSON EVENT VERDICT STATE",
                 "7 2026-12-21 15:35:26 support\\u{202e} 00u1 refund crm://customers/7 +1, 12900 minor \
                  units DENY no-refunds +2",
                 "8 2026-12-21 15:36:26 support\\u{202e} 00u1 refund crm://customers/7 +1, 12900 minor \

@@ -2,6 +2,9 @@
 
 mod limits;
 
+use proofline_verifier::model::{State, call};
+use proofline_views::entry::happened;
+use std::collections::BTreeSet;
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use anyhow::Result;
@@ -185,11 +188,16 @@ impl Screen for AgentScreen {
 
         let review = html! {
             form.fields action="/agent" {
-                (html::hidden(&QueryParams::of("id", id).and("tenant", &at.tenant)))
-                (at.field("From (UTC)", "from", "datetime-local", ""))
+                (html::hidden(&QueryParams::of("id", id).and("range", at.query.text("range")).and("tenant", &at.tenant)))
+                (at.time_field("From (UTC)", "from"))
                 button { "Review" }
             }
             (self.lineage.problems())
+            p {
+                a href=(at.address("/calls", &QueryParams::of("agent", id).and("from", self.review_start()))) { "In this period" }
+                ": " (self.lineage.call_counts(|_| true))
+            }
+            (self.rules(at))
             (self.purposes.show(|known| self.review(at, known)))
         };
 
@@ -292,9 +300,8 @@ fn list(
         @for (agent, counts) in agents.get(shown).unwrap_or_default() {
             tr data-key=(agent.agent_id) {
                 td {
-                    a.title href=(at.link("/agent", "id", &agent.agent_id)) {
-                        (text(&agent.agent_id))
-                    }
+                    a.title href=(at.link("/agent", "id", &agent.agent_id)) { (text(&agent.agent_id)) }
+                    div.muted { (text(&agent.name)) }
                 }
                 td { (stage(agent)) }
                 td {
@@ -336,6 +343,8 @@ fn registration(at: &RequestContext, agent: Option<&Agent>) -> Markup {
 
     html! {
         dl {
+            dt { "Name" }
+            dd { (text_or(&agent.name, "none")) }
             dt { "Stage" }
             dd { (stage(agent)) }
             dt { "Business owner" }
@@ -359,6 +368,29 @@ impl AgentScreen {
         self.from_unix_ns
             .map(rfc3339_of_nanoseconds)
             .unwrap_or_default()
+    }
+
+    /// Lists the rules that matched its calls.
+    fn rules(&self, at: &RequestContext) -> Markup {
+        let mut counts = BTreeMap::<&str, u64>::new();
+        for call in self.lineage.calls().iter() {
+            let rules = BTreeSet::from_iter(call.reports.iter().flat_map(|it| &it.matched_rules));
+            rules
+                .into_iter()
+                .for_each(|rule| *counts.entry(rule).or_default() += 1);
+        }
+
+        let own = QueryParams::of("agent", at.query.text("id")).and("from", self.review_start());
+        html! {
+            @if !counts.is_empty() {
+                p {
+                    "Rules that matched:"
+                    @for (rule, calls) in counts {
+                        " " a href=(at.address("/calls", &own.clone().and("rule", rule))) { (text(rule)) } " (" (html::number(calls)) ")"
+                    }
+                }
+            }
+        }
     }
 
     fn review(&self, at: &RequestContext, known: &TenantGrants) -> Markup {
@@ -391,18 +423,46 @@ impl AgentScreen {
             ),
         ];
 
+        let granted_tools = access.granted_tools(&known.grants, now);
+        let violations = self
+            .lineage
+            .calls()
+            .iter()
+            .filter(|it| it.run_despite_block().is_some());
+        let violated = violations
+            .filter_map(|it| call::intent(self.lineage.entries.get(&it.reports.first()?.index)?));
+        let violated = BTreeSet::from_iter(violated.map(call::tool_name));
+
         let mut findings = Vec::new();
+        for (name, uses) in &access.tools {
+            if violated.contains(name.as_str()) {
+                findings.push((
+                    "tool",
+                    name,
+                    Some(uses),
+                    Tone::Bad,
+                    State::RanDespiteBlock.name(),
+                ));
+            } else if uses.ran() == 0 && uses.blocked > 0 {
+                findings.push(("tool", name, Some(uses), Tone::Open, "only tried"));
+            }
+        }
         for (kind, used, not_granted, not_used) in kinds {
             let unused = self.lineage.none("granted, not used");
             let granted = used.iter().filter(|(name, uses)| {
                 !name.is_empty() && uses.finding() == AccessFinding::Granted
             });
 
-            findings.extend(
-                not_granted
-                    .iter()
-                    .map(|name| (kind, name, used.get(name), ungranted.0, ungranted.1)),
-            );
+            findings.extend(not_granted.iter().map(|name| {
+                let is_granted_tool = kind == "tool"
+                    && (review.any_tool || granted_tools.contains_key(name.as_str()));
+                let finding = if is_granted_tool {
+                    "granted, and used beyond its purpose"
+                } else {
+                    ungranted.1
+                };
+                (kind, name, used.get(name), ungranted.0, finding)
+            }));
             findings.extend(
                 not_used
                     .iter()
@@ -426,7 +486,7 @@ impl AgentScreen {
         let (shown, links) = at.pages("page", findings.len());
         let rows = html! {
             @for (kind, name, used, tone, finding) in findings.get(shown).unwrap_or_default() {
-                tr data-key={ (kind) (name) } {
+                tr data-key={ (kind) (name) (finding) } {
                     td {
                         span.muted { (kind) }
                         " " (text(name))
@@ -440,7 +500,7 @@ impl AgentScreen {
                     }
                     td {
                         @if let Some(last) = used.and_then(|uses| uses.last) {
-                            (time(last.unix_ns)) ", entry " (at.entry(last.index))
+                            (time(self.lineage.entries.get(&last.index).map_or(last.unix_ns, happened))) ", entry " (at.entry(last.index))
                         }
                     }
                 }

@@ -12,7 +12,6 @@ use proofline_proto::v1::{self, Dimension, TargetKind, command::Action};
 use proofline_verifier::{LogEntry, escape_json, model::Currency};
 use proofline_views::{
     self as views, Listing, WithBasis,
-    action::is_blocked,
     approval::{Approval, CallArguments, PendingApprovals, PendingCall},
     clock::now_ns,
     containment::ContainmentIndex,
@@ -160,6 +159,8 @@ pub(super) struct ApprovalsScreen {
     /// The request as it was when its call was checked against its digest. This is what the form
     /// signs.
     chosen: Option<Approval>,
+    /// Whether it is made for the person who signs here.
+    is_own_call: bool,
     words: RuleDescriptions,
     containment: Loadable<ContainmentIndex>,
     lineage: LineageTrace,
@@ -203,7 +204,9 @@ impl Screen for ApprovalsScreen {
 
         let words = RuleDescriptions::in_force(view.connection()).await;
         let session = request.session_id.clone();
+        let is_own_call = is_own_call(view, &request).await;
         view.update(|screen| {
+            screen.is_own_call = is_own_call;
             screen.chosen = Some(request);
             screen.words = words;
         });
@@ -295,8 +298,21 @@ impl Screen for ApprovalsScreen {
             .get()
             .and_then(|pending| pending.0.get(&request.intent_index))
             .unwrap_or(request);
+        let session = at.target(TargetKind::Session, &request.session_id);
+        let is_contained = self
+            .containment
+            .get()
+            .is_some_and(|it| it.state_of(&session).is_contained() == Some(true));
         let answer = if latest.is_pending() {
-            form(at, request, call)
+            html! {
+                @if is_contained {
+                    (note(Tone::Open, "Its session is contained, so the call is denied even if you approve it."))
+                }
+                @if self.is_own_call {
+                    (note(Tone::Open, "This call is made for you, so another responder must approve it."))
+                }
+                (form(at, request, call, self.is_own_call))
+            }
         } else {
             let answers = html! {
                 @for answer in latest.answers() {
@@ -512,7 +528,7 @@ impl ApprovalsScreen {
                 (self.content.row(at, [action.entry.index.0]))
             }
         };
-        let blocked = actions().filter(|action| is_blocked(action.entry)).count();
+
         let activity = html! {
             (self.containment.state(
                 at,
@@ -522,11 +538,10 @@ impl ApprovalsScreen {
             ))
             (self.lineage.problems())
             p {
-                (self.lineage.total(actions().count(), "action")) ", " (blocked)
-                " not allowed. Most recent:"
+                (self.lineage.call_counts(|_| true)) ". Most recent:"
             }
             (table(
-                &["Entry", "Time", "Event", "Verdict", "Outcome"],
+                &["Entry", "Time", "Event", "State", "Outcome"],
                 self.lineage.none("No actions."),
                 rows,
             ))
@@ -544,7 +559,26 @@ fn laid_out(exact: &str) -> String {
     json.map_or_else(|| exact.to_owned(), |json| format!("{json:#}"))
 }
 
-fn form(at: &RequestContext, request: &Approval, call: &PendingCall) -> Markup {
+/// Only spares the signer a refusal. The ledger decides.
+async fn is_own_call(at: &RequestContext, request: &Approval) -> bool {
+    let Some(requester) = &request.requester else {
+        return false;
+    };
+    if let Some(person) = &at.reader.person {
+        return person.own_calls.subject == requester.subject;
+    }
+
+    let Some(signer) = &at.console.signer else {
+        return false;
+    };
+    let operators = views::registry::operators(&at.connection().with_short_timeout()).await;
+    operators.is_ok_and(|all| {
+        let mut keys = all.operators.iter().filter_map(|it| it.operator.as_ref());
+        keys.any(|it| it.operator_id == signer.operator_id && it.subject == requester.subject)
+    })
+}
+
+fn form(at: &RequestContext, request: &Approval, call: &PendingCall, is_own_call: bool) -> Markup {
     let v1::Approval {
         tenant_id,
         session_id,
@@ -583,7 +617,7 @@ fn form(at: &RequestContext, request: &Approval, call: &PendingCall) -> Markup {
         fieldset {
             legend {
                 "The decision is valid for " (sign::ANSWER_HOLDS_MINUTES) " minutes."
-                @if at.reader.person.is_none() { " No outlet is notified." }
+                " Outlets that follow approvals receive it, with your name and reason."
             }
             @for (value, label) in [("approve", approve), ("deny", "Deny this call")] {
                 label {
@@ -592,6 +626,7 @@ fn form(at: &RequestContext, request: &Approval, call: &PendingCall) -> Markup {
                         name="verdict"
                         value=(value)
                         required
+                        disabled[is_own_call && value == "approve"]
                         checked[at.flash.typed.text("verdict") == value];
                     (label)
                 }

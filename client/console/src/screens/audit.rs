@@ -1,5 +1,6 @@
 //! The form that exports an audit pack.
 
+use crate::export;
 use anyhow::Result;
 use maud::html;
 use proofline_verifier::frameworks;
@@ -29,6 +30,7 @@ impl Screen for AuditScreen {
     fn show(&self, at: &RequestContext) -> PageContent {
         let quarters: Vec<_> = Period::recent_quarters(now_ns()).take(QUARTERS).collect();
         let current = quarters.first().map_or("", String::as_str);
+        let chosen = at.flash.typed.all("framework");
         let hidden = QueryParams::of("audit", "pack")
             .and("tenant", &at.tenant)
             .and("back", at.refresh_address());
@@ -45,7 +47,7 @@ impl Screen for AuditScreen {
                 div.fields {
                     label {
                         "Period"
-                        input type="text" name="period" value=(current) list="quarters" required;
+                        input type="text" name="period" value=(at.flash.typed.get("period").unwrap_or(current)) list="quarters" required;
                     }
                     datalist id="quarters" {
                         @for quarter in &quarters {
@@ -54,7 +56,7 @@ impl Screen for AuditScreen {
                     }
                     label {
                         "Sample size (optional)"
-                        input type="number" name="sample" min="1" max="1000" placeholder="25";
+                        input type="number" name="sample" min="1" max="1000" value=(at.typed("sample")) placeholder="No sample";
                     }
                     (at.field("Seed, chosen by the auditor", "seed", "text", ""))
                     (at.select("Table of all calls", "calls", &[("", "Left out"), ("1", "Included")]))
@@ -64,7 +66,7 @@ impl Screen for AuditScreen {
                     legend { "Frameworks (all, if none is selected)" }
                     @for framework in frameworks() {
                         label {
-                            input type="checkbox" name="framework" value=(framework.id);
+                            input type="checkbox" name="framework" value=(framework.id) checked[chosen.iter().any(|it| it == framework.id)];
                             " " (framework.name)
                         }
                     }
@@ -79,9 +81,9 @@ impl Screen for AuditScreen {
                          2026. The auditor checks the pack offline with "
                 code { "proofline-verify" }
                 ". To tie a sample to a checkpoint that the auditor holds, use the command with "
-                code { "--consistent-with" }
-                "."
+                code { "--consistent-with" } "."
             }
+            (export::how_to_verify(at, "FILE"))
         };
 
         PageContent {

@@ -35,6 +35,7 @@ const NONE: &str = "No matching calls";
 pub(super) struct CallsScreen {
     filter: CallFilter,
     notes: Vec<String>,
+    has_unknown_name: bool,
     choices: IndexPart<Choices>,
     calls: Calls,
     /// For the calls from the index.
@@ -110,8 +111,8 @@ impl Screen for CallsScreen {
         let line = at
             .line(command)
             .options(&options, &at.query)
-            .option("from", trace::time_option(&at.query, "from"))
-            .option("to", trace::time_option(&at.query, "to"));
+            .option("from", at.query.fixed_time("from"))
+            .option("to", at.query.fixed_time("to"));
         let lines = match self.filter.values(Dimension::Principal) {
             [] if at.query.get("person").is_some() => Vec::new(),
             [] => vec![line],
@@ -166,8 +167,12 @@ async fn check_targets(view: &View<CallsScreen>) -> Result<()> {
 }
 
 async fn find(view: &View<CallsScreen>) -> Result<Calls> {
-    let (filter, notes) = view.filter(&view.query).await?;
+    let (filter, mut notes) = view.filter(&view.query).await?;
+    let unknown = view.unknown_names(&filter).await;
+    let has_unknown_name = !unknown.is_empty();
+    notes.extend(unknown);
     view.update(|screen| {
+        screen.has_unknown_name = has_unknown_name;
         screen.filter = filter.clone();
         screen.notes = notes;
         screen.new_calls = 0;
@@ -203,7 +208,8 @@ async fn find(view: &View<CallsScreen>) -> Result<Calls> {
 impl CallsScreen {
     fn indexed(&self, at: &RequestContext, part: &IndexPart<Page<CallRow>>) -> Markup {
         let list = |page: &Page<CallRow>| {
-            let count = html::count(page.rows.len(), "call");
+            let count =
+                calls::count_in_words(page.rows.len() as u64, calls::possible_repeats(&page.rows));
             let is_whole = page.next.is_none() && at.query.get("before").is_none();
             html! {
                 (self.actions(at, &if is_whole { count } else { format!("{count} on this page") }))
@@ -213,7 +219,15 @@ impl CallsScreen {
                     (call_table::table(at, &page.rows, |_| false))
                 }
                 @if let Some(report) = &self.targets { (targets::sources(report)) }
-                @if let Some(next) = page.next { div.actions { (at.older("Older calls", next)) } }
+                div.actions {
+                    @if at.query.get("before").is_some() {
+                        a.button href=(at.address("/calls", &at.query.without(&["before", "view", "flash"]))) { "Newest calls" }
+                    }
+                    @if let Some(next) = page.next {
+                        (at.older("Older calls", next))
+                        span.muted { "Verify counts all of them." }
+                    }
+                }
             }
         };
         html! { (part.notice()) (part.panel(TITLE, list)) }
@@ -227,6 +241,7 @@ impl CallsScreen {
                     Vec::from_iter(missing.into_iter().chain([calls::UNPROVEN.to_owned()]));
                 (html! { "From one node" }, Some(problems.join("; ")))
             }
+            Some(_) if self.has_unknown_name => (badge(Tone::Open, "No entry has this name"), None),
             Some(it) if it.completeness() == Completeness::Complete => {
                 (badge(Tone::Proven, "Verified: complete by proof"), None)
             }
@@ -235,7 +250,7 @@ impl CallsScreen {
 
         let (shown, links) = at.pages("page", table.calls.len());
         let body = html! {
-            (self.actions(at, &html::count(table.calls.len(), "call")))
+            (self.actions(at, &calls::count_in_words(table.total.0, table.possible_repeats.0)))
             @if let Some(problem) = problem { (html::note(Tone::Open, text(&html::sentence(&problem)))) }
             (call_table::table(at, table.calls.get(shown).unwrap_or_default(), |_| false))
             (links)
@@ -265,6 +280,19 @@ impl CallsScreen {
             });
         }
 
+        let lineage = starts
+            .clone()
+            .and(
+                "direction",
+                if starts.get("resource").is_some() {
+                    "up"
+                } else {
+                    "down"
+                },
+            )
+            .and("from", at.query.fixed_time("from"))
+            .and("to", at.query.fixed_time("to"));
+
         html! {
             div.actions {
                 strong.count { (count) }
@@ -273,7 +301,7 @@ impl CallsScreen {
                 }
                 (export::button(at, &query.and("format", "csv"), "Download CSV"))
                 @if !starts.0.is_empty() {
-                    a.button href=(at.address("/lineage", &starts.and("depth", 1))) { "Lineage" }
+                    a.button href=(at.address("/lineage", &lineage)) { "Lineage" }
                 }
                 @for person in &people {
                     @let name = if people.len() == 1 { "person" } else { person };

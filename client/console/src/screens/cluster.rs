@@ -1,6 +1,9 @@
 //! Cluster: nodes, checkpoints, witnesses, outlets and quotas. A role for one tenant sees
 //! everything except node status.
 
+use crate::health::Health;
+use proofline_client::ErrorKind;
+use proofline_verifier::escape;
 use std::collections::BTreeMap;
 
 use anyhow::Result;
@@ -19,7 +22,7 @@ use proofline_views::{
 use crate::{
     context::RequestContext,
     forecast,
-    html::{self, Tone, badge, note, panel, table, text, text_or, time},
+    html::{self, Tone, badge, panel, table, text, text_or, time},
     layout::PageContent,
     loadable::{Loadable, PageError},
     shell::CommandLine,
@@ -29,7 +32,7 @@ use crate::{
 #[derive(Default)]
 pub(super) struct ClusterScreen {
     loaded_unix_s: u64,
-    status: Loadable<ClusterStatus>,
+    health: Health,
     checkpoints: BTreeMap<String, Result<VerifiedCheckpoint, PageError>>,
     cosigners: Vec<String>,
     outlets: Loadable<OutletList>,
@@ -38,6 +41,12 @@ pub(super) struct ClusterScreen {
 
 impl Screen for ClusterScreen {
     const IS_LIVE: bool = false;
+    const IS_POLLED: bool = true;
+
+    async fn tick(view: &View<Self>) {
+        // It fails only without a policy, as it did at first.
+        drop(Self::load(view).await);
+    }
 
     async fn load(view: &View<Self>) -> Result<()> {
         let connection = &view.connection().with_short_timeout();
@@ -67,17 +76,14 @@ impl Screen for ClusterScreen {
 
         tokio::join!(
             futures::future::join_all(checkpoints),
-            view.fill(
-                |screen| &mut screen.status,
-                view.fetch(views::cluster::status(connection))
-            ),
+            view.fill(|screen| &mut screen.health, Health::load(view)),
             view.fill(
                 |screen| &mut screen.outlets,
                 view.fetch(views::outlet::list(&view.tenant, connection))
             ),
             view.fill(
                 |screen| &mut screen.collectors,
-                view.fetch(CollectorActivity::load(&view.tenant, view.connection()))
+                view.fetch(CollectorActivity::load(&view.tenant, connection))
             ),
         );
         Ok(())
@@ -86,15 +92,21 @@ impl Screen for ClusterScreen {
     fn show(&self, at: &RequestContext) -> PageContent {
         let verified = html! {
             span.basis {
-                "Verified against your trust policy at " (time(self.loaded_unix_s * SECOND_NS))
+                @if self.checkpoints.values().any(Result::is_ok) { "Verified against your trust policy" } @else { "No node has answered" }
+                " at " (time(self.loaded_unix_s * SECOND_NS))
             }
         };
         let body = html! {
+            (self.health.notices())
             div.columns {
                 (panel("Checkpoints by node", verified.clone(), self.checkpoints()))
                 (panel("Cosigners and witnesses", verified, self.witnesses()))
             }
-            (self.status.panel("Nodes", nodes))
+            @if self.health.may_see_status() {
+                (self.health.status.panel("Nodes", nodes))
+            } @else {
+                (panel("Nodes", html! {}, html::empty("Their details need a role for all tenants.")))
+            }
             (self.outlets.panel("Outlets", outlets))
             (self.collectors.panel("Collectors and quotas", |collectors| quotas(at, collectors)))
         };
@@ -114,6 +126,22 @@ impl Screen for ClusterScreen {
 }
 
 impl ClusterScreen {
+    fn name_of<'a>(&'a self, endpoint: &'a str) -> &'a str {
+        let address = html::node(endpoint);
+        let mut nodes = self
+            .health
+            .status
+            .get()
+            .into_iter()
+            .flat_map(|it| &it.status.nodes);
+        let named = nodes.find(|node| {
+            views::cluster::row(node)
+                .iter()
+                .any(|cell| html::node(cell) == address)
+        });
+        named.map_or(address, |node| &node.name)
+    }
+
     fn age(&self, unix_s: u64) -> String {
         html::duration(self.loaded_unix_s.saturating_sub(unix_s) * SECOND_NS)
     }
@@ -122,7 +150,7 @@ impl ClusterScreen {
         let rows = html! {
             @for (node, checked) in &self.checkpoints {
                 tr data-key=(node) {
-                    td.tight { (html::node(node)) }
+                    td.tight { (text(self.name_of(node))) }
                     @match checked {
                         Ok(checkpoint) => {
                             td { (html::basis(&Basis::Verified { size: checkpoint.size.0 })) }
@@ -136,6 +164,9 @@ impl ClusterScreen {
                                     (self.age(unix_s))
                                 }
                             }
+                        }
+                        Err(problem) if problem.kind == ErrorKind::Unreachable => {
+                            td colspan="2" title=(escape(&problem.text)) { (badge(Tone::Bad, "does not answer")) }
                         }
                         Err(problem) => td colspan="2" { (problem) },
                     }
@@ -195,9 +226,7 @@ fn nodes(report: &ClusterStatus) -> Markup {
     };
 
     html! {
-        @for problem in report.problems() {
-            (note(Tone::Bad, text(&problem)))
-        }
+
         p {
             (cluster.failure_tolerance) " of " (html::count(cluster.nodes.len(), "node"))
             " may still fail. Term " (cluster.term) ", apply version "

@@ -25,6 +25,8 @@ use crate::{
     view::{Screen, View},
 };
 
+const OPEN_CALLS_SHOWN: usize = 10;
+
 #[derive(Default)]
 pub(super) struct DecideScreen {
     action: Option<Action>,
@@ -119,6 +121,22 @@ fn action(at: &RequestContext) -> Result<Action> {
 impl Screen for DecideScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let mut action = action(view)?;
+        if let Action::Contain(command) = &mut action
+            && !command.incident_id.is_empty()
+        {
+            let connection = view.connection().with_short_timeout();
+            let all = views::incident::list(&view.tenant, Listing::All, &connection).await;
+            if all.is_ok_and(|all| {
+                all.get(&command.incident_id)
+                    .is_some_and(|it| !it.is_open())
+            }) {
+                let note = format!(
+                    "incident {} is closed, so this is not linked to it",
+                    std::mem::take(&mut command.incident_id)
+                );
+                view.update(|screen| screen.notes.push(note));
+            }
+        }
         if let Action::Release(release) = &mut action {
             release.ends_hold = view.query.text("hold") != "keep"
                 && views::retention::takes_standing_orders(view.connection()).await;
@@ -251,7 +269,10 @@ impl Screen for DecideScreen {
         };
         let extra = html! {
             @if let Action::AdvanceIncident(command) = action {
-                (self.preview.stage_fields(command))
+                (self.preview.stage_fields(at, command))
+            }
+            @if matches!(action, Action::OpenIncident(_)) {
+                (at.select("Severity", "severity", &sign::SEVERITIES.map(|(name, _)| (name, name))))
             }
             p.muted {
                 @match action {
@@ -486,14 +507,14 @@ impl CommandPreview {
     }
 
     /// The fields that some stages need besides the note.
-    fn stage_fields(&self, command: &v1::AdvanceIncident) -> Markup {
+    fn stage_fields(&self, at: &RequestContext, command: &v1::AdvanceIncident) -> Markup {
         html! {
             @if command.stage() == v1::IncidentStage::Classified {
                 fieldset {
                     legend { "Cause" }
                     @for (value, cause) in sign::CAUSES {
                         label {
-                            input type="radio" name="cause" value=(value) required;
+                            input type="radio" name="cause" value=(value) required checked[at.typed("cause") == value];
                             (html::label(cause))
                         }
                     }
@@ -507,7 +528,10 @@ impl CommandPreview {
                             select name="containment" required {
                                 option value="" { "Choose one" }
                                 @for containment in all.containments.iter().rev() {
-                                    option value=(containment.containment_id) {
+                                    option
+                                        value=(containment.containment_id)
+                                        selected[at.typed("containment") == containment.containment_id.to_string()]
+                                    {
                                         (containment.containment_id) ": "
                                         (escape(
                                             &containment
@@ -605,6 +629,16 @@ impl CommandPreview {
                 ", and of all its sub-agent sessions. "
                 strong { "This includes future sub-agent sessions." }
             }
+            @let open = Vec::from_iter(self.lineage.actions().filter(|it| it.lacks_outcome()));
+            @if !open.is_empty() {
+                (note(Tone::Open, html! {
+                    strong { "Still open: " (self.lineage.total(open.len(), "call")) ". " }
+                    "They had their verdict before, and may run. The newest:"
+                    @for action in open.iter().rev().take(OPEN_CALLS_SHOWN) {
+                        br; (at.entry(action.entry.index.0)) " " (html::what(action.entry))
+                    }
+                }))
+            }
 
             @if target.kind() == TargetKind::Credential
                 && !Feature::SelfReportedCredentials.is_in(at.roles.apply_version)
@@ -652,7 +686,7 @@ impl CommandPreview {
                  seal cannot be undone, and stops no agent."
             }
             Action::OpenIncident(_) => {
-                "The incident gets the severity high. Its clock starts: 24 hours to contain and \
+                "The incident's clock starts: 24 hours to contain and \
                  preserve, 72 to scope, classify and revoke."
             }
             Action::AdvanceIncident(command) if command.stage() == v1::IncidentStage::Closed => {

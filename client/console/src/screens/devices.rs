@@ -2,12 +2,11 @@
 
 use anyhow::Result;
 use maud::{Markup, html};
-use proofline_proto::v1::Dimension;
 use proofline_views::review::{Device, SILENT_AFTER_DAYS, devices};
 
 use crate::{
     context::RequestContext,
-    html::{self, Tone, badge, number, table, text, time},
+    html::{self, Tone, badge, number, text, time},
     icon::Icon,
     layout::PageContent,
     loadable::Loadable,
@@ -68,15 +67,22 @@ fn list(at: &RequestContext, all: &[Device]) -> Markup {
             " have an agent that may be unguarded, or have not reported for "
             (SILENT_AFTER_DAYS) " days. Each report is the machine's own claim."
         }
-        (table(&["Person", "Device", "Agents", "Last report", "Entry"], "", rows))
+        (html::brief_table(&["Person", "Device", "Agents", "Last report", "Entry"], &["Last report", "Entry"], "", rows))
         (links)
     }
 }
 
 fn row(at: &RequestContext, device: &Device) -> Markup {
+    let (issuer, subject) = proofline_views::names::split_person(&device.person);
+    let person = proofline_proto::v1::Principal {
+        issuer: issuer.to_owned(),
+        subject: subject.to_owned(),
+        ..Default::default()
+    };
+
     html! {
         tr {
-            td { (at.name(Dimension::Principal, &device.person)) }
+            td { (at.person(Some(&person))) }
             td { (text(&device.id)) div.muted { (text(&device.system)) } }
             td {
                 @for name in &device.unguarded { div { (text(name)) " " (badge(Tone::Bad, "unguarded")) } }

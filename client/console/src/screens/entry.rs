@@ -1,5 +1,8 @@
 //! Entry: its fields, its chain from the prompt to the outcome, its bytes and its proof.
 
+use proofline_proto::v1::Dimension;
+use proofline_verifier::model::{State, call_record::CallHead, fold::Call};
+use proofline_views::clock::now_ns;
 use std::cmp::Reverse;
 
 use anyhow::{Context as _, Result};
@@ -36,7 +39,7 @@ pub(super) struct EntryScreen {
     deciding_rules: Vec<String>,
     is_action: bool,
     chain: Option<proofline_client::Explanation>,
-    approvals: Vec<ApprovalAnswer>,
+
     lineage: LineageTrace,
     /// The entries of the chain, or else the entry alone.
     with_content: Vec<LogEntry>,
@@ -103,11 +106,6 @@ impl Screen for EntryScreen {
             screen.chain = explain(&own, EntryIndex(index)).ok();
             if let Some(chain) = &screen.chain {
                 screen.with_content = chain_entries(chain, &own);
-                screen.approvals = screen
-                    .with_content
-                    .iter()
-                    .flat_map(|intent| ApprovalAnswer::all(intent, screen.lineage.entries.values()))
-                    .collect();
             }
         });
         Ok(())
@@ -143,6 +141,11 @@ impl Screen for EntryScreen {
 
         let entry = &proven.entry;
         let basis = html::basis(&proven.basis);
+        let call = self
+            .lineage
+            .calls()
+            .containing(entry.index.0)
+            .filter(|_| self.lineage.is_complete());
         let other_tenant = entry
             .event
             .as_ref()
@@ -171,8 +174,10 @@ impl Screen for EntryScreen {
         let body = html! {
             p.lead {
                 (html::what(entry)) " at " (time(happened(entry))) (html::lateness(entry))
-                " " (at.verdict(entry))
+                " "
+                @if let Some(state) = State::of_entry(entry, call, now_ns()) { (html::state(state, state)) }
             }
+            @if let Some(call) = call { (self.whole_call(at, call)) }
             (self.findings(entry))
             div.actions {
                 (export::button(at, &QueryParams::of("index", index), "Export proof"))
@@ -238,7 +243,40 @@ impl EntryScreen {
         }
     }
 
+    /// Lists what the call's other entries add.
+    fn whole_call(&self, at: &RequestContext, call: &Call) -> Markup {
+        let first = call
+            .reports
+            .first()
+            .and_then(|it| self.lineage.entries.get(&it.index));
+        let resources = first
+            .and_then(CallHead::new)
+            .map(|it| it.with_results(call));
+
+        html! {
+            dl {
+                @if call.reports.len() > 1 {
+                    dt { "Reports" }
+                    dd { @for report in &call.reports { (at.entry(report.index)) " " } }
+                }
+                @if !call.model().is_empty() {
+                    dt { "Reported model" }
+                    dd { (text(call.model())) }
+                }
+                @if let Some(resources) = resources.filter(|it| !it.is_empty()) {
+                    dt { "Resources" }
+                    dd { @for uri in &resources { (at.name(Dimension::Resource, uri)) " " } }
+                }
+            }
+        }
+    }
+
     fn links(&self, at: &RequestContext) -> Markup {
+        let call = self
+            .proven
+            .as_ref()
+            .and_then(|it| self.lineage.calls().containing(it.entry.index.0));
+        let answers = call.map(|it| ApprovalAnswer::of_call(it, self.lineage.entries.values()));
         let rows = html! {
             @for (name, found) in self.chain.iter().flat_map(|chain| &chain.links) {
                 tr {
@@ -251,7 +289,7 @@ impl EntryScreen {
                         td { (self.lineage.none(name.absence())) }
                     }
                 }
-                @for answer in self.approvals.iter().filter(|_| *name == LinkName::PolicyDecision) {
+                @for answer in answers.iter().flatten().filter(|_| *name == LinkName::PolicyDecision) {
                     tr {
                         td.tight { "approval" }
                         td { (at.entry(answer.decision.index)) }

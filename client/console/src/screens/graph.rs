@@ -152,7 +152,7 @@ fn shape(at: &RequestContext, shape: &Shape<'_>, all: &str) -> Markup {
             title { (heading(*column)) " " (name) ": " (detail) }
             rect x=(x) y=(y) width=(width) height=(BOX_HEIGHT) rx="8" {}
             text x=(x + PADDING) y=(y + 19) { (shortened(label, name_max, name_max / 4)) }
-            text.detail x=(x + PADDING) y=(y + 35) { (shortened(&detail, detail_max, detail_max)) }
+            text.detail x=(x + PADDING) y=(y + 35) { (whole_parts(&detail, detail_max)) }
         }
     }
 }
@@ -179,6 +179,17 @@ fn detail(column: Column, usage: &Usage<'_>) -> String {
     let sensitive =
         (usage.classification >= Classification::Confidential).then(|| words(usage.classification));
     counts.chain(sensitive).collect::<Vec<_>>().join(" · ")
+}
+
+/// Leaves out the last parts of a list until it fits, so that no count is cut. The tooltip has all.
+fn whole_parts(list: &str, characters_max: usize) -> String {
+    let mut shown = list.to_owned();
+    while shown.chars().count() > characters_max
+        && let Some((first, _)) = shown.rsplit_once(" · ")
+    {
+        shown = format!("{first} …");
+    }
+    shortened(&shown, characters_max, characters_max / 4)
 }
 
 /// Keeps the first `head` characters of a long text, and its end, where ids differ.

@@ -5,6 +5,7 @@ mod page;
 mod reach;
 mod stages;
 
+use proofline_views::action::OpenCalls;
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
@@ -36,9 +37,6 @@ use crate::{
     view::{Screen, View},
 };
 
-/// Containments whose effects the page shows. Each of the others has a page of its own.
-const EFFECTS_MAX: usize = 3;
-
 #[derive(Default)]
 pub(super) struct IncidentScreen {
     /// The subjects of the page: the session of an event, or the targets of containments.
@@ -50,9 +48,13 @@ pub(super) struct IncidentScreen {
     /// The verified entry that the link names, or that caused the containment.
     cause: Option<LogEntry>,
     incidents: Loadable<IncidentList>,
+    /// Who signed each stage, by its entry.
+    signers: BTreeMap<u64, String>,
     containment: Loadable<ContainmentIndex>,
     outlets: Loadable<OutletList>,
     effects: BTreeMap<u64, Loadable<ContainmentEffect>>,
+    /// Of the containments in force.
+    open_calls: BTreeMap<u64, Loadable<OpenCalls>>,
     words: RuleDescriptions,
     lineage: LineageTrace,
     /// As of the time when the page was loaded.
@@ -106,6 +108,7 @@ impl Screen for IncidentScreen {
         };
         tokio::join!(
             traced,
+            signers(view),
             effects(view),
             view.fill(
                 |screen| &mut screen.outlets,
@@ -147,8 +150,8 @@ impl Screen for IncidentScreen {
                 )),
             )
             .await;
+            signers(view).await;
         }
-
         if entries
             .iter()
             .any(|entry| entry.event.is_none() || is_blocked(entry))
@@ -210,6 +213,13 @@ async fn subjects(
                 ]
             }
             (_, Some(Action::Contain(command))) => {
+                let own = known
+                    .containments
+                    .iter()
+                    .filter(|it| it.cause_index == index);
+                view.update(|screen| {
+                    screen.own_containments = own.map(|it| it.containment_id).collect()
+                });
                 return Ok((Vec::from_iter(command.target), Some(entry)));
             }
             _ => return Ok((vec![actor(view, &entry)?], Some(entry))),
@@ -304,19 +314,53 @@ async fn check_targets(view: &View<IncidentScreen>) -> Result<()> {
     Ok(())
 }
 
+/// A stage whose entry cannot be read is shown without its signers.
+async fn signers(view: &View<IncidentScreen>) {
+    let steps = view.read(|screen| {
+        Vec::from_iter(
+            screen
+                .incident(view)
+                .iter()
+                .flat_map(|it| &it.steps)
+                .map(|it| it.index),
+        )
+    });
+    for index in steps {
+        let proven = views::entry::verified(index, view.connection()).await;
+        if let Some(decision) = proven
+            .ok()
+            .and_then(|it| views::entry::operator_decision(&it.entry))
+        {
+            view.update(|screen| {
+                screen
+                    .signers
+                    .insert(index, decision.operator_ids.join(", "))
+            });
+        }
+    }
+}
+
 /// Fetches the new entries that followed each containment.
 async fn effects(view: &View<IncidentScreen>) {
-    let ids: Vec<u64> = view.read(|screen| {
+    let ids: Vec<_> = view.read(|screen| {
         screen
             .containments()
             .iter()
             .rev()
-            .take(EFFECTS_MAX)
-            .map(|containment| containment.containment_id)
+            .map(|it| (it.containment_id, it.is_in_force()))
             .collect()
     });
 
-    for id in ids {
+    for (id, is_in_force) in ids {
+        if is_in_force {
+            let listed = async {
+                let open = views::action::open_calls(id, &view.tenant, view.connection()).await?;
+                Ok(view.connection().reported(open))
+            };
+            let open = view.fetch(listed).await;
+            view.update(|screen| screen.open_calls.insert(id, open));
+        }
+
         let known = view
             .update(|screen| screen.effects.entry(id).or_default().get().cloned())
             .unwrap_or_default();
@@ -352,7 +396,12 @@ impl IncidentScreen {
     fn released(&self) -> Option<&v1::ContainmentSummary> {
         let known = self.containment.get()?;
         let own = self.own_containments.iter().filter_map(|id| known.get(*id));
-        model::last_release(own.map(|it| &**it))
+        let precedes_period = |it: &&v1::ContainmentSummary| {
+            it.release
+                .as_ref()
+                .is_some_and(|release| Some(release.committed_unix_ns) <= self.from_unix_ns)
+        };
+        model::last_release(own.map(|it| &**it)).filter(|it| !precedes_period(it))
     }
 
     fn released_unix_ns(&self) -> Option<u64> {
@@ -387,16 +436,19 @@ impl IncidentScreen {
             .map_or_else(Vec::new, |known| known.concerning(&self.subjects))
     }
 
+    /// Returns the incident that the address names, or that has a containment which it names. A page about
+    /// an event or a session belongs only to an open one.
     fn incident(&self, at: &RequestContext) -> Option<&Incident> {
         let containments = self.containments();
-        self.incidents
-            .get()?
-            .opened()
-            .find(|incident| match at.query.get("id") {
+        self.incidents.get()?.opened().find(|incident| {
+            let has = |id: &u64| incident.containments.contains(id);
+            match at.query.get("id") {
                 Some(id) => incident.incident_id == id,
-                None => containments
-                    .iter()
-                    .any(|containment| incident.containments.contains(&containment.containment_id)),
-            })
+                None if self.own_containments.is_empty() => {
+                    incident.is_open() && containments.iter().any(|it| has(&it.containment_id))
+                }
+                None => self.own_containments.iter().any(has),
+            }
+        })
     }
 }

@@ -1,7 +1,10 @@
 //! Lineage: the result of a lineage query, as a graph and as tables.
 
+use crate::content::{ContentRequest, ContentState};
 use anyhow::{Result, ensure};
 use maud::{Markup, html};
+use proofline_proto::v1::event::Body;
+use proofline_verifier::DEPTH_MAX;
 use proofline_verifier::{EntryKey, LogEntry, dimension_name, model::call};
 use proofline_views::calls::{self, CallRow, RuleCatalog};
 
@@ -21,7 +24,7 @@ use crate::{
 const DIRECTIONS: [(&str, &str); 4] = [
     ("both", "both directions"),
     ("up", "up: on whose authority"),
-    ("down", "down: what it touched"),
+    ("down", "down: what it led to"),
     ("none", "only its own entries"),
 ];
 
@@ -32,6 +35,7 @@ pub(super) struct LineageScreen {
     params: Option<QueryParams>,
     notes: Vec<String>,
     rules: RuleCatalog,
+    content: ContentState,
 }
 
 /// The form sends a new key as the fields `of` and `id`.
@@ -87,6 +91,18 @@ impl Screen for LineageScreen {
         Ok(())
     }
 
+    fn content_request(&self, _: &RequestContext) -> Option<ContentRequest> {
+        let prompts = Vec::from_iter(self.prompts().cloned());
+        Some(ContentRequest {
+            wanted: prompts.clone(),
+            session: prompts,
+        })
+    }
+
+    fn set_content(&mut self, content: ContentState) {
+        self.content = content;
+    }
+
     fn show(&self, at: &RequestContext) -> PageContent {
         let params = self.params.clone();
         let lineage = &self.lineage;
@@ -118,14 +134,22 @@ impl Screen for LineageScreen {
                     }
                 }
                 (at.select("Direction", "direction", &DIRECTIONS))
-                (at.field("Depth", "depth", "number", "8"))
-                (at.field("From (UTC)", "from", "datetime-local", ""))
-                (at.field("To (UTC)", "to", "datetime-local", ""))
+                (at.field("Depth", "depth", "number", &DEPTH_MAX.to_string()))
+                (at.time_field("From (UTC)", "from"))
+                (at.time_field("To (UTC)", "to"))
                 (at.field("Reason (recorded)", "purpose", "text", PURPOSE))
                 button.primary { "Trace" }
             }
             @if let Some(params) = &params {
                 (html::notes(&self.notes))
+                @if let Ok(Some(depth @ 1..)) = params.number("depth") {
+                    @if lineage.nodes.iter().any(|node| u64::from(node.distance) >= depth) && depth < DEPTH_MAX.into() {
+                        (html::note(html::Tone::Plain, html! {
+                            "The query stops at depth " (depth) ", and more may lie beyond. "
+                            a href=(at.address("/lineage", &params.without(&["depth"]))) { "Follow every link" }
+                        }))
+                    }
+                }
                 (lineage.problems())
                 div.actions {
                     (export::button(at, &params.without(omitted), "Export evidence"))
@@ -214,6 +238,11 @@ impl LineageScreen {
         }
     }
 
+    fn prompts(&self) -> impl Iterator<Item = &LogEntry> {
+        let entries = self.lineage.entries.values();
+        entries.filter(|it| matches!(call::event_body(it), Some(Body::IntentDeclared(_))))
+    }
+
     fn calls(&self) -> Vec<CallRow> {
         let mut rows = calls::rows(self.lineage.quantities.calls(), |index| {
             CallRow::head(self.lineage.entries.get(&index)?)
@@ -247,19 +276,21 @@ impl LineageScreen {
         let all = &self.lineage.entries;
         let others: Vec<_> = all
             .values()
-            .filter(|it| call::class(it).is_none())
+            .filter(|it| call::class(it).is_none() && !self.lineage.calls().is_repeat(it.index.0))
             .collect();
         let (shown, links) = at.pages("others", others.len());
         let rows = html! {
             @for entry in others.get(shown).unwrap_or_default() {
                 (self.lineage.row(at, &self.lineage.action(entry), true))
+                (self.content.row(at, [entry.index.0]))
             }
         };
 
         html! {
             @if !others.is_empty() {
                 details open[others.len() == all.len() || at.query.get("others").is_some()] {
-                    summary { "Outcomes and other entries: " (html::number(others.len())) }
+                    summary { "Prompts, outcomes and other entries: " (html::number(others.len())) }
+                    (self.content.button(at, "Show prompts", self.prompts()))
                     (links)
                     (trace::entry_table("", rows))
                 }

@@ -3,11 +3,14 @@
 mod attention;
 mod unasked;
 
+use crate::health::Health;
 use anyhow::Result;
 use maud::{Markup, html};
-use proofline_index::{Activity, Period, Ranked};
-use proofline_proto::v1::{Dimension, Severity};
+use proofline_index::SevereFinding;
+use proofline_index::{Activity, Ranked};
+use proofline_proto::v1::Dimension;
 use proofline_verifier::LogEntry;
+use proofline_views::clock::HOUR_NS;
 use proofline_views::{
     self as views, Listing,
     action::UnresolvedIntents,
@@ -35,12 +38,11 @@ const UNRESOLVED_MAX: u32 = 100;
 const RANKED_MAX: usize = 6;
 /// Far more agents or rules than a tenant has.
 const NAMES_MAX: usize = 100_000;
-/// Its findings only repeat that a containment is in force.
-const CONTAINED: &str = "built-in/contained";
 
 #[derive(Default)]
 pub(super) struct OverviewScreen {
     totals: IndexPart<Totals>,
+    health: Health,
     attention: Attention,
     unresolved: Loadable<UnresolvedIntents>,
     unasked: Loadable<RecentUnasked>,
@@ -52,8 +54,8 @@ struct Totals {
     active_agents: usize,
     /// Without the ledger's built-in findings, of which most are remarks.
     rules: Vec<Ranked>,
-    /// The rules with a high or critical finding in the last day, whatever period the page shows.
-    severe: Vec<Ranked>,
+    /// The high and critical findings of the last day, whatever period the page shows.
+    severe: Vec<SevereFinding>,
 }
 
 impl Screen for OverviewScreen {
@@ -90,9 +92,7 @@ impl Screen for OverviewScreen {
         };
 
         let totals = view.read_index(move |reader| {
-            let mut severe =
-                reader.busiest(Dimension::Rule, Period::until(now_ns(), 1, 25), NAMES_MAX)?;
-            severe.retain(|rule| rule.counts.severity >= Severity::High && rule.name != CONTAINED);
+            let severe = reader.severe_findings(now_ns().saturating_sub(24 * HOUR_NS))?;
 
             let mut agents = reader.busiest(Dimension::Agent, period, NAMES_MAX)?;
             let mut rules = reader.busiest(Dimension::Rule, period, NAMES_MAX)?;
@@ -116,17 +116,19 @@ impl Screen for OverviewScreen {
             })
         });
 
+        let short = &view.connection().with_short_timeout();
         let before = now_ns().saturating_sub(UNRESOLVED_AFTER_S * SECOND_NS);
         let unresolved = view.fetch(views::action::unresolved(
             &view.tenant,
             Some(before),
             Some(UNRESOLVED_MAX),
-            view.connection(),
+            short,
         ));
 
         tokio::join!(
             view.fill(|screen| &mut screen.totals, totals),
-            view.fill(|screen| &mut screen.unresolved, unresolved)
+            view.fill(|screen| &mut screen.unresolved, unresolved),
+            view.fill(|screen| &mut screen.health, Health::load(view))
         );
     }
 
@@ -156,6 +158,7 @@ impl Screen for OverviewScreen {
     fn show(&self, at: &RequestContext) -> PageContent {
         let totals = &self.totals;
         let body = html! {
+            (self.health.notices())
             div.toolbar data-key="range" {
                 (chart::range_tabs(at))
                 (totals.basis())

@@ -1,14 +1,17 @@
 //! Rules: the active rules, their recent findings, and the result of a simulation.
 
+use crate::{chart, indexed::IndexPart, params::QueryParams};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use maud::{Markup, html};
 use proofline_ledger::{Mode, RuleSet};
-use proofline_proto::v1::{self, Dimension};
-use proofline_verifier::{LogEntry, escape_json};
+use proofline_proto::risk::EXCEPTION_PREFIX;
+use proofline_proto::v1::Dimension;
+use proofline_verifier::escape_json;
 use proofline_views::{
     self as views, WithBasis, describe,
     rules::{ActiveRules, format_problems, simulation::SimulationReport},
 };
+use std::collections::BTreeMap;
 
 use crate::{
     context::RequestContext,
@@ -19,37 +22,7 @@ use crate::{
     view::{Screen, View},
 };
 
-/// Counts the findings of new entries, after reloading the rules if they have changed.
-async fn follow<S: Screen>(
-    view: &View<S>,
-    part: fn(&mut S) -> &mut Loadable<ActiveRules>,
-    entries: &[LogEntry],
-) {
-    let is_outdated = view.update(|screen| {
-        part(screen)
-            .get()
-            .is_some_and(|rules| entries.iter().any(|entry| rules.is_outdated_by(entry)))
-    });
-    if is_outdated {
-        view.fill(
-            part,
-            view.fetch(ActiveRules::load(&view.tenant, view.connection())),
-        )
-        .await;
-    }
-
-    let decided = entries.iter().filter(|entry| entry.decision.is_some());
-    view.update(|screen| {
-        decided.for_each(|entry| part(screen).grow(entry.index.0, |rules| rules.apply(entry)))
-    });
-}
-
-fn since(active: &ActiveRules) -> String {
-    jiff::Timestamp::from_nanosecond(active.since_unix_ns.into())
-        .unwrap_or_default()
-        .strftime("Since %d %b %H:%M")
-        .to_string()
-}
+const RULES_MAX: usize = 100_000;
 
 /// The command that lists the recent findings.
 fn line(at: &RequestContext, active: &ActiveRules) -> Option<CommandLine> {
@@ -64,34 +37,21 @@ fn line(at: &RequestContext, active: &ActiveRules) -> Option<CommandLine> {
         .then(|| rules.fold(line, |line, (rule, _)| line.option("rule", &rule.id)))
 }
 
-fn counted(at: &RequestContext, count: &v1::KeyCount) -> Markup {
-    html! {
-        td { (html::number(count.recent)) }
-        td {
-            @if count.entries > 0 {
-                a href=(at.link("/incident", "entry", count.last_index)) {
-                    (time(count.last_unix_ns))
-                }
-            } @else {
-                span.muted { "never" }
-            }
-        }
-    }
-}
-
 #[derive(Default)]
 pub(super) struct RulesScreen {
     in_force: Loadable<ActiveRules>,
+    /// The calls that each rule matched in the chosen period.
+    calls: IndexPart<BTreeMap<String, u64>>,
     simulation: Loadable<SimulationReport>,
 }
 
 impl Screen for RulesScreen {
+    const IS_LIVE: bool = false;
+    const IS_POLLED: bool = true;
+
     async fn load(view: &View<Self>) -> Result<()> {
-        view.fill(
-            |screen| &mut screen.in_force,
-            view.fetch(ActiveRules::load(&view.tenant, view.connection())),
-        )
-        .await;
+        chart::period(&view.query)?;
+        Self::tick(view).await;
         if let Some(file) = &view.flash.file {
             view.fill(
                 |screen| &mut screen.simulation,
@@ -102,9 +62,22 @@ impl Screen for RulesScreen {
         Ok(())
     }
 
-    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        follow(view, |screen| &mut screen.in_force, entries).await;
-        Ok(())
+    /// An activation belongs to no tenant, so no stream of one would show it.
+    async fn tick(view: &View<Self>) {
+        let Ok(period) = chart::period(&view.query) else {
+            return;
+        };
+        let calls = view.read_index(move |reader| {
+            let ranked = reader
+                .busiest(Dimension::Rule, period, RULES_MAX)?
+                .into_iter();
+            Ok(ranked.map(|it| (it.name, it.counts.actions)).collect())
+        });
+        let active = view.fetch(ActiveRules::load(&view.tenant, view.connection()));
+        tokio::join!(
+            view.fill(|screen| &mut screen.in_force, active),
+            view.fill(|screen| &mut screen.calls, calls)
+        );
     }
 
     fn show(&self, at: &RequestContext) -> PageContent {
@@ -116,7 +89,9 @@ impl Screen for RulesScreen {
             @if let Some(file) = &at.flash.file {
                 (self.result(at, file))
             }
-            (self.in_force.panel("Active rules", |active| in_force(at, active)))
+            div.toolbar { (chart::range_tabs(at)) (self.calls.basis()) }
+            (self.calls.notice())
+            (self.in_force.panel("Active rules", |active| in_force(at, active, self.calls.get())))
             (panel("Simulation", html! {}, form))
         };
 
@@ -160,7 +135,13 @@ async fn simulation(at: &RequestContext, file: &[u8]) -> Result<WithBasis<Simula
     Ok(simulated.map(|result| result.report))
 }
 
-fn in_force(at: &RequestContext, active: &ActiveRules) -> Markup {
+fn in_force(
+    at: &RequestContext,
+    active: &ActiveRules,
+    calls: Option<&BTreeMap<String, u64>>,
+) -> Markup {
+    let from = chart::period(&at.query).map(|it| chart::minute(it.from_unix_ns()));
+    let since = QueryParams::of("from", from.unwrap_or_default());
     let rows = html! {
         @for (rule, count) in &active.rules {
             tr data-key=(rule.id) {
@@ -170,10 +151,31 @@ fn in_force(at: &RequestContext, active: &ActiveRules) -> Markup {
                 }
                 td { (html::severity(rule.severity)) }
                 td {
-                    (rule.consequence.name().replace('_', " "))
+                    @if active.expired.contains(&rule.id) {
+                        (html::badge(html::Tone::Open, "expired: waives nothing"))
+                    } @else if rule.id.starts_with(EXCEPTION_PREFIX) {
+                        "waives an approval"
+                    } @else {
+                        (rule.consequence.name().replace('_', " "))
+                    }
                     @if rule.mode == Mode::Observe { " (observe only)" }
                 }
-                (counted(at, count))
+                td {
+                    @if let Some(calls) = calls {
+                        a href=(at.address("/calls", &since.clone().and("rule", &rule.id))) {
+                            (html::number(calls.get(&rule.id).copied().unwrap_or(0)))
+                        }
+                    } @else {
+                        span.muted { "unknown" }
+                    }
+                }
+                td {
+                    @if count.entries > 0 {
+                        a href=(at.link("/entry", "index", count.last_index)) { (time(count.last_unix_ns)) }
+                    } @else {
+                        span.muted { "never" }
+                    }
+                }
             }
         }
     };
@@ -194,10 +196,10 @@ fn in_force(at: &RequestContext, active: &ActiveRules) -> Markup {
                 "Rule",
                 "Severity",
                 "On match",
-                &since(active),
+                "Calls",
                 "Newest finding",
             ],
-            &["Severity", &since(active), "Newest finding"],
+            &["Severity", "Newest finding"],
             "No active rules.",
             rows,
         ))

@@ -47,7 +47,7 @@ const ROWS_OF_ONE: usize = 200;
 #[derive(Default)]
 pub(super) struct SearchScreen {
     found: IndexPart<Found>,
-    /// Incidents, entries and containments, by kind, address and title. The nodes list these.
+    /// Incidents, entries, containments and named agents, by kind, address and title. The nodes list these.
     records: Loadable<Vec<(&'static str, String, String)>>,
     commands: CommandSearch,
 }
@@ -148,6 +148,19 @@ async fn records(at: &RequestContext) -> Result<WithBasis<Vec<(&'static str, Str
         }
     }
 
+    let agents = views::agent::list(&at.tenant, None, connection).await?;
+    let named = agents
+        .agents
+        .iter()
+        .filter(|it| it.name.to_lowercase().contains(&typed));
+    found.extend(named.map(|it| {
+        (
+            "agent",
+            at.link("/agent", "id", &it.agent_id),
+            format!("{}: {}", it.agent_id, it.name),
+        )
+    }));
+
     let incidents = views::incident::list(&at.tenant, Listing::All, connection).await?;
     let named = incidents.opened().filter(|incident| {
         [&incident.incident_id, &incident.title]
@@ -239,7 +252,7 @@ impl SearchScreen {
             @if !self.records.get().is_some_and(Vec::is_empty)
                 && !matches!(self.records, Loadable::Loading)
             {
-                (self.records.panel("Incidents and entries", records))
+                (self.records.panel("Incidents, entries and registered agents", records))
             }
             (self.found.panel("Ids and names", |found| {
                 if found.hits().next().is_some() {

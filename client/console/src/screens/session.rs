@@ -7,8 +7,7 @@ use maud::{Markup, html};
 use proofline_proto::v1::{self, Dimension, TargetKind};
 use proofline_verifier::{LogEntry, describe::QuantityTally};
 use proofline_views::{
-    Listing, action::is_action, containment::ContainmentIndex, rules::RuleDescriptions,
-    session::Rejections,
+    Listing, containment::ContainmentIndex, rules::RuleDescriptions, session::Rejections,
 };
 
 use self::timeline::{Details, Timeline};
@@ -238,17 +237,12 @@ impl SessionScreen {
     fn timeline(&self, at: &RequestContext, timeline: &Timeline<'_>) -> Markup {
         let mut tally = QuantityTally::default();
         timeline.entries().for_each(|entry| tally.add(entry));
-        let actions = || timeline.entries().filter(|entry| is_action(entry));
-        let blocked = actions()
-            .filter(|entry| self.lineage.action(entry).is_blocked())
-            .count();
 
         html! {
             (self.lineage.problems())
             div.toolbar {
                 p {
-                    strong { (self.lineage.total(actions().count(), "action")) }
-                    " · " (html::number(blocked)) " not allowed"
+                    (self.lineage.call_counts(|session| timeline.has(session)))
                     @for (count, thing) in [
                         (timeline.sub_agents(), "sub-agent"),
                         (timeline.gaps(), "gap"),

@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use proofline_index::{Indexed, Page, SessionFilter, SessionRow};
 use proofline_proto::v1::{self, Dimension, OutcomeStatus, TargetKind};
 use proofline_verifier::LogEntry;
+use proofline_verifier::model::State;
 use proofline_views::{containment::ContainmentIndex, entry::session_of};
 
 use crate::{
@@ -142,8 +143,8 @@ impl Screen for SessionsScreen {
         let people = self.found.get().into_iter().flat_map(|found| &found.people);
         let line = people.fold(line, |line, person| line.option("person", person));
         let line = line
-            .option("happened-from", trace::time_option(&at.query, "from"))
-            .option("happened-to", trace::time_option(&at.query, "to"));
+            .option("happened-from", at.query.fixed_time("from"))
+            .option("happened-to", at.query.fixed_time("to"));
         // The list of sessions has no option for a rule.
         let line = if at.query.get("rule").is_some() {
             at.line("log query").options(&["rule"], &at.query)
@@ -177,7 +178,7 @@ impl SessionsScreen {
                     a href=(at.refresh_address()) { (html::count(*count, "new event")) }
                     " since this list. The newest is in "
                     (at.name(Dimension::Session, session_of(newest))) ": " (html::what(newest)) " "
-                    (at.verdict(newest))
+                    (at.labelled(State::of_entry(newest, None, 0), newest))
                 } @else if !page.rows.is_empty() {
                     span.muted { "Open a session for its proof." }
                 }

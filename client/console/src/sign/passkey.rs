@@ -48,6 +48,10 @@ pub(super) async fn link(at: &RequestContext, action: &Action) -> Result<String>
     }
 
     let back = QueryParams::of("tenant", &at.tenant).and("back", at.query.text("back"));
+    // If the person cancels, the form gets these back.
+    let back = ["reason", "verdict", "cause", "severity", "containment"]
+        .into_iter()
+        .fold(back, |all, name| all.and(name, at.query.text(name)));
     let logs = at.connection().client.learn_logs().await?;
     let return_to = format!("{console_origin}/signed?{back}");
     SigningRequest {

@@ -6887,6 +6887,7 @@ type AgentSummary struct {
 	TechnicalOwner  string                 `protobuf:"bytes,7,opt,name=technical_owner,json=technicalOwner,proto3" json:"technical_owner,omitempty"`
 	RevocationPaths []string               `protobuf:"bytes,8,rep,name=revocation_paths,json=revocationPaths,proto3" json:"revocation_paths,omitempty"`
 	Deployment      *Deployment            `protobuf:"bytes,9,opt,name=deployment,proto3" json:"deployment,omitempty"` // what runs: repository, revision, image, pipeline run
+	Name            string                 `protobuf:"bytes,10,opt,name=name,proto3" json:"name,omitempty"`            // its registered name, for people
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -6982,6 +6983,13 @@ func (x *AgentSummary) GetDeployment() *Deployment {
 		return x.Deployment
 	}
 	return nil
+}
+
+func (x *AgentSummary) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
 }
 
 type ListCollectorsRequest struct {
@@ -11285,7 +11293,7 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x12ListAgentsResponse\x122\n" +
 	"\x06agents\x18\x01 \x03(\v2\x1a.proofline.v1.AgentSummaryR\x06agents\x12\x1d\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\tR\tnextAfter\"\x82\x03\n" +
+	"next_after\x18\x02 \x01(\tR\tnextAfter\"\x96\x03\n" +
 	"\fAgentSummary\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x19\n" +
 	"\bagent_id\x18\x02 \x01(\tR\aagentId\x12.\n" +
@@ -11297,7 +11305,9 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x10revocation_paths\x18\b \x03(\tR\x0frevocationPaths\x128\n" +
 	"\n" +
 	"deployment\x18\t \x01(\v2\x18.proofline.v1.DeploymentR\n" +
-	"deployment\"\x7f\n" +
+	"deployment\x12\x12\n" +
+	"\x04name\x18\n" +
+	" \x01(\tR\x04name\"\x7f\n" +
 	"\x15ListCollectorsRequest\x12,\n" +
 	"\x12after_collector_id\x18\x01 \x01(\tR\x10afterCollectorId\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1b\n" +

@@ -1,5 +1,6 @@
 //! Calls that match a filter, the newest first. SQL only finds candidates: the filter itself decides.
 
+use proofline_verifier::model::{call_record::CallHead, fold::Call};
 use std::collections::HashMap;
 
 use proofline_proto::v1::Dimension;
@@ -191,22 +192,29 @@ impl NameCache<'_> {
             .strip_prefix(&format!("{issuer} "))
             .filter(|_| !issuer.is_empty());
 
-        let head = CallRow {
-            index: row.get::<_, u64>(0)?.into(),
-            happened_unix_ns: row.get::<_, u64>(2)?.into(),
-            committed_unix_ns: row.get::<_, u64>(3)?.into(),
-            session: self.value(row.get(4)?)?,
+        let head = CallHead {
             person: subject.unwrap_or(&person).to_owned(),
             issuer,
             agent: self.value(row.get(7)?)?,
             tool: self.value(row.get(8)?)?,
             outline: self.value(row.get(9)?)?,
-            rule_set: self.value(row.get(10)?)?,
             resources: self.list(&row.get::<_, String>(11)?)?,
-            amount: row.get(12)?,
-            ..CallRow::default()
         };
-        Ok(head.with(&decoded(row, 15)?))
+        let session = self.value(row.get(4)?)?;
+        let call = Call {
+            session: session.clone(),
+            ..decoded(row, 14)?
+        };
+
+        let head = CallRow {
+            index: row.get::<_, u64>(0)?.into(),
+            happened_unix_ns: row.get::<_, u64>(2)?.into(),
+            committed_unix_ns: row.get::<_, u64>(3)?.into(),
+            session,
+            rule_set: self.value(row.get(10)?)?,
+            ..head.into()
+        };
+        Ok(head.with(call))
     }
 
     fn list(&mut self, ids: &str) -> Result<Vec<String>, IndexError> {

@@ -67,8 +67,9 @@ impl TenantReader {
         let scope = self.scope(NameKind::Key(kind))?;
         let length = text.chars().count();
         let by_prefix = format!(
-            "SELECT {COLUMNS} FROM names WHERE scope = ?1 AND value > ?2 AND value < ?2 || \
-                 char(1114111)"
+            "SELECT {COLUMNS} FROM (SELECT ?2 AS start UNION SELECT lower(?2) UNION SELECT upper(?2)
+               UNION SELECT upper(substr(?2, 1, 1)) || lower(substr(?2, 2)))
+             CROSS JOIN names ON scope = ?1 AND value >= start AND value < start || char(1114111)"
         );
         let by_phrase = format!("SELECT {COLUMNS} FROM name_text CROSS JOIN names ON id = name_text.rowid
                  WHERE name_text MATCH ? AND name_text.rowid BETWEEN ? AND ? ORDER BY name_text.rowid DESC");

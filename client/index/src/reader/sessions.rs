@@ -70,15 +70,11 @@ impl TenantReader {
         // The shortest list drives the query, and the others are probed.
         listed.sort_by_key(|(entries, _)| entries.iter().sum::<u64>());
         let mut lists = listed.into_iter().map(|(_, ids)| ids);
-        let (from, order) = match lists.next() {
-            Some(ids) => (
-                format!(
-                    "session_keys k CROSS JOIN sessions s ON k.name IN {ids} AND s.first_index = \
-                     k.session"
-                ),
-                "k.session",
+        let from = match lists.next() {
+            Some(ids) => format!(
+                "session_keys k CROSS JOIN sessions s ON k.name IN {ids} AND s.first_index = k.session"
             ),
-            None => ("sessions s".to_owned(), "s.first_index"),
+            None => "sessions s".to_owned(),
         };
         conditions.extend(lists.map(|ids| {
             format!(
@@ -93,11 +89,20 @@ impl TenantReader {
         let query = format!("SELECT {names}, first_index, first_ns, last_ns, entries, actions, denied, held,
                (SELECT count(*) FROM open_calls WHERE session = s.name), coalesce(outcome, 0), is_sealed, vantages
              FROM sessions s WHERE tenant = ?1 AND first_index IN (
-               SELECT DISTINCT {order} FROM {from}
-               WHERE tenant = ?1 AND {order} < ?2 AND last_ns >= ?3 AND first_ns < ?4 AND verdicts & ?5 = ?5{conditions}
-               ORDER BY {order} DESC LIMIT ?6
-             ) ORDER BY first_index DESC");
+               SELECT first_index FROM (
+                    SELECT DISTINCT s.first_index, first_ns FROM {from}
+                    WHERE tenant = ?1 AND (first_ns, s.first_index) < (?7, ?2) AND last_ns >= ?3 AND first_ns < ?4
+                        AND verdicts & ?5 = ?5{conditions}
+                    ORDER BY first_ns DESC, s.first_index DESC LIMIT ?6
+                )
+            ) ORDER BY first_ns DESC, first_index DESC");
 
+        let of_cursor = "SELECT first_ns FROM sessions WHERE tenant = ? AND first_index = ?";
+        let before_ns: Vec<i64> = self.rows(
+            of_cursor,
+            params![self.tenant_id()?, bound(filter.before)],
+            |row| row.get(0),
+        )?;
         let verdict = filter.verdict.map_or(0, |verdict| 1 << i32::from(verdict));
         let from_ns = bound(filter.from_unix_ns.or(Some(0)));
         let values = params![
@@ -106,7 +111,8 @@ impl TenantReader {
             from_ns,
             bound(filter.to_unix_ns),
             verdict,
-            limit + 1
+            limit + 1,
+            before_ns.first().copied().unwrap_or(i64::MAX)
         ];
 
         let mut rows = self.rows(&query, values, session)?;

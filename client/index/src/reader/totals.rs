@@ -38,6 +38,18 @@ pub struct Ranked {
     pub counts: Counts,
 }
 
+/// The high and critical findings of one rule in one session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SevereFinding {
+    pub rule: String,
+    /// Empty if the events have none.
+    pub session: String,
+    pub count: u64,
+    pub severity: Severity,
+    pub last_index: u64,
+    pub last_unix_ns: u64,
+}
+
 impl Period {
     /// Returns the period whose last bucket has a time.
     pub fn until(unix_ns: u64, bucket_hours: u64, buckets: u64) -> Self {
@@ -119,6 +131,31 @@ impl TenantReader {
             buckets,
             total,
         })
+    }
+
+    /// Returns those that were committed in the hour of a time, or later.
+    pub fn severe_findings(&self, since_unix_ns: u64) -> Result<Vec<SevereFinding>, IndexError> {
+        let query = format!(
+            "SELECT {}, {}, sum(findings), max(severity), max(last_index), max(last_ns) FROM severe_findings
+             WHERE tenant = ? AND hour >= ? GROUP BY rule, session",
+            value_of("rule"),
+            value_of("session")
+        );
+        self.rows(
+            &query,
+            params![self.tenant_id()?, since_unix_ns / HOUR_NS],
+            |row| {
+                Ok(SevereFinding {
+                    rule: row.get(0)?,
+                    session: row.get(1)?,
+                    count: row.get(2)?,
+                    severity: Severity::try_from(row.get::<_, i32>(3)?)
+                        .unwrap_or(Severity::Critical),
+                    last_index: row.get(4)?,
+                    last_unix_ns: row.get(5)?,
+                })
+            },
+        )
     }
 
     /// Returns the agents with the most actions, or the rules with the most findings.

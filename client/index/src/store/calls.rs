@@ -4,23 +4,22 @@ use std::collections::{BTreeSet, HashMap};
 
 use proofline_proto::v1::Dimension;
 use proofline_verifier::model::fold::{Call, Calls, End, Part, Report};
-use proofline_views::{
-    calls::{CallOutcome, CallRow, CallVerdict},
-    clock::HOUR_NS,
-};
+use proofline_views::calls::{CallOutcome, CallRow, CallVerdict};
 use prost::Message as _;
 use rusqlite::{OptionalExtension as _, Result, params};
 
-use super::TenantWriter;
-use crate::model::{DAY, HOUR, NameKind, decoded};
+use super::{
+    TenantWriter,
+    call_counts::{CallCounts, Place},
+};
+use crate::model::{NameKind, decoded};
 
 /// A row of `call_keys`.
 type CallKey = (u64, u64, u64);
 
 /// What the file has of a call.
 struct StoredCall {
-    unix_ns: u64,
-    agent: Option<u64>,
+    place: Place,
     call: Call,
 }
 
@@ -37,7 +36,7 @@ impl TenantWriter<'_> {
                         .call
                         .clone()
                         .into_parts()
-                        .for_each(|part| calls.add_part(session, part));
+                        .for_each(|(session, part)| calls.add_part(&session, part));
                     stored.insert(index, known);
                 }
             }
@@ -50,15 +49,37 @@ impl TenantWriter<'_> {
         }
 
         let mut keys = Vec::new();
+        let mut counts = CallCounts::default();
         for call in calls.whole() {
-            let first = call.first_reports().next().map(|it| it.index);
-            match first.map(|it| (it, stored.get(&it), self.changes.call_heads.get(&it))) {
-                Some((index, Some(known), _)) => self.update(index, known, call, &mut keys)?,
-                Some((_, None, Some(head))) => self.insert(head, call, &mut keys)?,
-                Some((_, None, None)) => (),
-                None => self.keep_early_outcomes(&call)?,
+            let Some(index) = call.first_reports().next().map(|it| it.index) else {
+                self.keep_early_outcomes(&call)?;
+                continue;
+            };
+
+            let new;
+            let known = match (stored.get(&index), self.changes.call_heads.get(&index)) {
+                (Some(known), _) => known,
+                (None, head) => {
+                    let place = match head {
+                        Some(head) => Some(self.insert(head, &call, &mut keys)?),
+                        None => self.split_off(&call, &stored)?,
+                    };
+                    let Some(place) = place else { continue };
+                    new = StoredCall {
+                        place,
+                        call: Call::default(),
+                    };
+                    &new
+                }
+            };
+
+            counts.replace(self, known.place, &known.call, &call)?;
+            self.add_changes(index, known, &call, &mut keys)?;
+            if stored.contains_key(&index) && known.call != call {
+                self.update(index, call)?;
             }
         }
+        counts.write(self.database)?;
 
         keys.sort_unstable();
         let mut insert = self
@@ -73,7 +94,7 @@ impl TenantWriter<'_> {
         let (entries, name) = match part {
             Part::Report(it) => (
                 [it.same_call_as, it.used_request.filter(|_| !it.is_in_scope)],
-                None,
+                Some(&it.action_key).filter(|key| !key.is_empty()),
             ),
             Part::End(it) => (
                 [it.stated_attempt, None],
@@ -106,25 +127,61 @@ impl TenantWriter<'_> {
                 found.insert(call?);
             }
         }
+
+        if let Part::Report(report) = part
+            && let Some(guards) = report.guards_session(session)
+        {
+            let guards = self.stored_name(NameKind::Key(Dimension::Session), guards)?;
+            for call in
+                query.query_map(params![guards, report.call_id.as_bytes()], |row| row.get(0))?
+            {
+                found.insert(call?);
+            }
+        }
+
+        // A retry may continue another call with the same action than the one that made the request.
+        if matches!(part, Part::Report(it) if it.used_request.is_some()) {
+            for index in found.clone() {
+                let reports = self
+                    .stored_call(index)?
+                    .map_or_else(Vec::new, |it| it.call.reports);
+                for request in reports.iter().filter(|it| it.is_request()).take(1) {
+                    for call in query
+                        .query_map(params![self.session(session), request.action_key], |row| {
+                            row.get(0)
+                        })?
+                    {
+                        found.insert(call?);
+                    }
+                }
+            }
+        }
         Ok(found)
     }
 
     fn stored_call(&self, index: u64) -> Result<Option<StoredCall>> {
-        let query = "SELECT ns, agent, parts FROM calls WHERE entry_index = ? AND tenant = ?";
+        let query = "SELECT ns, session, agent, parts, (SELECT value FROM names WHERE id = session)
+            FROM calls WHERE entry_index = ? AND tenant = ?";
         let found = self
             .database
             .prepare_cached(query)?
             .query_row([index, self.tenant], |row| {
                 Ok(StoredCall {
-                    unix_ns: row.get(0)?,
-                    agent: row.get(1)?,
-                    call: decoded(row, 2)?,
+                    place: Place {
+                        unix_ns: row.get(0)?,
+                        session: row.get(1)?,
+                        agent: row.get(2)?,
+                    },
+                    call: Call {
+                        session: row.get::<_, Option<String>>(4)?.unwrap_or_default(),
+                        ..decoded(row, 3)?
+                    },
                 })
             });
         found.optional()
     }
 
-    fn insert(&self, head: &CallRow, call: Call, keys: &mut Vec<CallKey>) -> Result<()> {
+    fn insert(&self, head: &CallRow, call: &Call, keys: &mut Vec<CallKey>) -> Result<Place> {
         let session = self.key(Dimension::Session, &head.session);
         let person = self.key(Dimension::Principal, &head.principal().key());
         let agent = self.key(Dimension::Agent, &head.agent);
@@ -142,15 +199,8 @@ impl TenantWriter<'_> {
                 .map(|name| (name, unix_ns, index)),
         );
 
-        let new = StoredCall {
-            unix_ns,
-            agent,
-            call: Call::default(),
-        };
-        self.add_changes(index, &new, &call, keys)?;
-
-        let insert = "INSERT INTO calls VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
-        let (verdicts, outcome, parts) = columns(call);
+        let insert = "INSERT INTO calls VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
+        let (verdicts, outcome, parts) = columns(call.clone());
         let values = params![
             index,
             self.tenant,
@@ -167,26 +217,50 @@ impl TenantWriter<'_> {
                 .iter()
                 .map(|id| format!(" {id}"))
                 .collect::<String>(),
-            head.amount,
             verdicts,
             outcome,
             parts
         ];
-        self.database
-            .prepare_cached(insert)?
-            .execute(values)
-            .map(drop)
+        self.database.prepare_cached(insert)?.execute(values)?;
+        Ok(Place {
+            unix_ns,
+            session,
+            agent,
+        })
     }
 
-    fn update(
-        &self,
-        index: u64,
-        known: &StoredCall,
-        call: Call,
-        keys: &mut Vec<CallKey>,
-    ) -> Result<()> {
-        self.add_changes(index, known, &call, keys)?;
+    /// Gives a repeat its own row, once the call that it had joined turns out to have run.
+    fn split_off(&self, call: &Call, stored: &HashMap<u64, StoredCall>) -> Result<Option<Place>> {
+        let Some(first) = call.first_reports().next() else {
+            return Ok(None);
+        };
+        let had_it =
+            |known: &StoredCall| known.call.reports.iter().any(|it| it.index == first.index);
+        let Some((former, known)) = stored.iter().find(|(_, known)| had_it(known)) else {
+            return Ok(None);
+        };
 
+        let unix_ns = first.happened_unix_ns();
+        let (verdicts, outcome, parts) = columns(call.clone());
+        self.database.execute(
+            "INSERT INTO calls SELECT ?, tenant, ?, ?, session, person, issuer, agent, tool, outline, rule_set,
+             resources, ?, ?, ? FROM calls WHERE entry_index = ?",
+            params![first.index, unix_ns, first.committed_unix_ns, verdicts, outcome, parts, former],
+        )?;
+        self.database.execute(
+            "INSERT OR IGNORE INTO call_keys SELECT name.value, ?, ? FROM calls, json_each(
+               '[' || coalesce(session, 0) || ',' || coalesce(person, 0) || ',' || coalesce(agent, 0) || ',' ||
+               coalesce(tool, 0) || ',' || coalesce(outline, 0) || replace(resources, ' ', ',') || ']') name
+             WHERE entry_index = ? AND name.value != 0",
+            [unix_ns, first.index, *former],
+        )?;
+        Ok(Some(Place {
+            unix_ns,
+            ..known.place
+        }))
+    }
+
+    fn update(&self, index: u64, call: Call) -> Result<()> {
         let update = "UPDATE calls SET verdicts = ?, outcome = ?, parts = ? WHERE entry_index = ?";
         let (verdicts, outcome, parts) = columns(call);
         let values = params![verdicts, outcome, parts, index];
@@ -204,7 +278,7 @@ impl TenantWriter<'_> {
         call: &Call,
         keys: &mut Vec<CallKey>,
     ) -> Result<()> {
-        let session = self.session(&call.session);
+        let session = known.place.session.unwrap_or(self.tenant);
         let mut link = self
             .database
             .prepare_cached("INSERT OR IGNORE INTO call_links VALUES (?, ?, ?)")?;
@@ -219,27 +293,52 @@ impl TenantWriter<'_> {
             } else {
                 &entry
             };
-            for name in [&report.event_id[..], &report.action_digest, own_entry] {
+            let session = match report.other_session.as_str() {
+                "" => session,
+                other => self.session(other),
+            };
+            let action = if report.is_request() {
+                &report.action_key[..]
+            } else {
+                &[]
+            };
+            let call_id = if report.is_unasked {
+                ""
+            } else {
+                &report.call_id
+            };
+            for name in [
+                &report.event_id[..],
+                &report.action_digest,
+                own_entry,
+                action,
+                call_id.as_bytes(),
+            ] {
                 if !name.is_empty() {
                     link.execute(params![session, name, index])?;
                 }
             }
         }
 
-        // A name of an earlier batch has its key already.
         let rules = call
             .reports
             .iter()
-            .flat_map(|it| self.keys(Dimension::Rule, &it.findings));
+            .flat_map(|it| &it.findings)
+            .map(|it| (Dimension::Rule, it));
         let resources = call
             .ends
             .iter()
-            .flat_map(|it| self.keys(Dimension::Resource, &it.resources));
-        keys.extend(
-            rules
-                .chain(resources)
-                .map(|name| (name, known.unix_ns, index)),
-        );
+            .flat_map(|it| &it.resources)
+            .map(|it| (Dimension::Resource, it));
+        for (kind, value) in rules.chain(resources) {
+            // A call that is known has the keys of earlier batches already.
+            let name = if known.call.reports.is_empty() {
+                self.stored_name(NameKind::Key(kind), value)?
+            } else {
+                self.key(kind, value)
+            };
+            keys.extend(name.map(|name| (name, known.place.unix_ns, index)));
+        }
 
         let change = match (is_open(&known.call), is_open(call)) {
             (false, true) => Some("INSERT OR IGNORE INTO open_calls VALUES (?, ?)"),
@@ -250,47 +349,6 @@ impl TenantWriter<'_> {
             self.database
                 .prepare_cached(change)?
                 .execute([session, index])?;
-        }
-        self.recount(known, call)
-    }
-
-    /// The totals count a call by its first report. This moves it if a later one was stricter.
-    fn recount(&self, known: &StoredCall, call: &Call) -> Result<()> {
-        let counted = |report: Option<&Report>| {
-            let verdict = report.map(CallVerdict::of);
-            let is_denied = verdict == Some(CallVerdict::Deny);
-            let is_held = verdict.is_some_and(CallVerdict::stops) && !is_denied;
-            [is_denied, is_held].map(i64::from)
-        };
-        let [was_denied, was_held] =
-            counted(known.call.strictest().or(call.first_reports().next()));
-        let [is_denied, is_held] = counted(call.strictest());
-        let (denied, held) = (is_denied - was_denied, is_held - was_held);
-        if (denied, held) == (0, 0) {
-            return Ok(());
-        }
-
-        let session =
-            "UPDATE sessions SET denied = denied + ?, held = max(held + ?, 0) WHERE name = ?";
-        let values = params![denied, held, self.key(Dimension::Session, &call.session)];
-        self.database.prepare_cached(session)?.execute(values)?;
-
-        let tenant = "SELECT names.id FROM scopes own JOIN scopes ON scopes.tenant = own.tenant
-            JOIN names ON scope = scopes.id WHERE own.id = ? AND scopes.kind = ?";
-        let values = params![self.tenant, NameKind::Tenant.code()];
-        let tenant: Option<u64> = self
-            .database
-            .query_row(tenant, values, |row| row.get(0))
-            .optional()?;
-
-        let totals = "UPDATE totals SET denied = denied + ?1, held = max(held + ?2, 0)
-            WHERE scope = (SELECT scope FROM names WHERE id = ?3) AND hours = ?4 AND start = ?5 AND name = ?3";
-        let hour = known.unix_ns / HOUR_NS;
-        for name in tenant.into_iter().chain(known.agent) {
-            for hours in [HOUR, DAY] {
-                let values = params![denied, held, name, hours, hour - hour % hours];
-                self.database.prepare_cached(totals)?.execute(values)?;
-            }
         }
         Ok(())
     }
@@ -340,6 +398,19 @@ impl TenantWriter<'_> {
 
     fn key(&self, kind: Dimension, value: &str) -> Option<u64> {
         self.name(NameKind::Key(kind), value)
+    }
+
+    /// Also finds a name that this batch does not have.
+    pub(super) fn stored_name(&self, kind: NameKind, value: &str) -> Result<Option<u64>> {
+        if let Some(id) = self.name(kind, value) {
+            return Ok(Some(id));
+        }
+        let query = "SELECT names.id FROM scopes own JOIN scopes ON scopes.tenant = own.tenant
+            JOIN names ON scope = scopes.id WHERE own.id = ? AND scopes.kind = ? AND value = ?";
+        let mut query = self.database.prepare_cached(query)?;
+        query
+            .query_row(params![self.tenant, kind.code(), value], |row| row.get(0))
+            .optional()
     }
 
     fn name(&self, kind: NameKind, value: &str) -> Option<u64> {

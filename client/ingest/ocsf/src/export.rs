@@ -6,6 +6,7 @@ use proofline_proto::{
     v1::{self, ActionVerb, OutcomeStatus, Verdict, command::Action, entry_core::Body, event},
 };
 use proofline_verifier::{LogEntry, LogHash};
+use proofline_verifier::{internal::is_unasked, model::targets::is_report};
 use proofline_views::{describe, entry::DecodedEntry};
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -219,6 +220,19 @@ fn action(decided: Verdict) -> Value {
     json!({ "action_id": id, "action": name })
 }
 
+/// OCSF's action is what a control did about an activity. The ledger does nothing about one that is reported
+/// afterwards, but a target may have refused it.
+fn disposition(event: &v1::Event, verdict: Verdict) -> Value {
+    let is_refused = matches!(&event.body, Some(event::Body::DataAccess(it)) if it.status() == OutcomeStatus::Denied);
+    match (is_report(event), is_unasked(event)) {
+        (true, _) if is_refused => action(Verdict::Deny),
+        (true, _) | (_, true) if verdict != Verdict::Unspecified => {
+            json!({ "action_id": 3, "action": "Observed" })
+        }
+        _ => action(verdict),
+    }
+}
+
 /// The attributes that an event shares with its findings.
 fn common(event: &v1::Event, decision: &v1::Decision) -> Value {
     let attribution = event.attribution.clone().unwrap_or_default();
@@ -255,7 +269,7 @@ fn common(event: &v1::Event, decision: &v1::Decision) -> Value {
             "same_call_as": (decision.same_call_as != 0).then(|| decision.same_call_as.to_string()),
         },
     });
-    with([own, action(decision.verdict())])
+    with([own, disposition(event, decision.verdict())])
 }
 
 /// How it ended, as the event itself says. An intent has not ended, unless it was denied.
@@ -267,7 +281,7 @@ fn status(event: &v1::Event, verdict: Verdict) -> Value {
         Some(event::Body::RunEnded(run)) => (run.status(), run.error_type.as_str()),
         Some(event::Body::ModelCall(call)) => (call.status(), call.error_type.as_str()),
         Some(event::Body::DataAccess(access)) => (access.status(), ""),
-        Some(event::Body::ActionIntent(_)) if verdict == Verdict::Deny => {
+        Some(event::Body::ActionIntent(_)) if verdict == Verdict::Deny && !is_unasked(event) => {
             (OutcomeStatus::Denied, "")
         }
         _ => (OutcomeStatus::Unspecified, ""),

@@ -129,12 +129,13 @@ impl CallFilter {
     }
 }
 
-/// A denial or a hold of any report counts. A call is allowed only if nobody stopped it.
+/// A denial or a hold of any report counts, but a refusal is no denial. A call is allowed only if nobody stopped it.
 fn has_verdict(row: &CallRow, verdict: CallVerdict) -> bool {
     match verdict {
         CallVerdict::Allow => row.verdict == verdict && row.strictest_verdict == verdict,
         CallVerdict::Unasked => row.verdict == verdict,
-        CallVerdict::Deny | CallVerdict::RequireApproval | CallVerdict::StepUp => {
+        CallVerdict::Deny => row.strictest_verdict == verdict,
+        CallVerdict::RequireApproval | CallVerdict::StepUp => {
             row.reports.iter().any(|it| it.verdict == verdict)
         }
     }

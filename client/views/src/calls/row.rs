@@ -4,7 +4,8 @@ use proofline_proto::v1::{self, OutcomeStatus, Verdict};
 use proofline_verifier::{
     LogEntry,
     model::{
-        Currency, Totals, call,
+        Currency, State, call,
+        call_record::{self, CallHead, money},
         fold::{Approval, Call, Calls, Report},
     },
 };
@@ -17,9 +18,8 @@ use crate::{
     json::Decimal,
 };
 
-/// A call with all its reports, and with its retry after an approval. An id that its event lacks is
-/// empty.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+/// A call with all its reports, repeats and retries. An id that its event lacks is empty.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
 pub struct CallRow {
     /// The entry of its first report.
     pub index: Decimal,
@@ -39,6 +39,12 @@ pub struct CallRow {
     pub resources: Vec<String>,
     /// The money that it asked to move, such as `12.00 EUR`.
     pub amount: String,
+    /// The model that its agent reported.
+    pub model: String,
+    /// What became of it, by its verdicts, its approval and its result, such as `refused`.
+    #[serde(serialize_with = "as_text")]
+    #[schemars(with = "String")]
+    pub state: State,
     /// The verdict on its first report.
     pub verdict: CallVerdict,
     /// The rules that gave that verdict, the most severe first. If the rules of that time cannot be
@@ -70,6 +76,14 @@ pub struct CallRow {
     /// The entry of that access.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target_index: Option<Decimal>,
+    #[serde(skip)]
+    pub head: CallHead,
+    #[serde(skip)]
+    pub call: Call,
+}
+
+fn as_text<S: serde::Serializer>(state: &State, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(state)
 }
 
 /// One reporter's intent.
@@ -83,7 +97,7 @@ pub struct CallReport {
     pub deciding_rules: Vec<String>,
     #[serde(skip)]
     pub(super) rule_set: String,
-    /// When it was committed, if it is the retry after an approval.
+    /// When it was committed, if it is a repeat or a retry.
     #[serde(skip)]
     pub(super) retried_unix_ns: Option<u64>,
 }
@@ -218,53 +232,29 @@ impl CallRow {
     /// Returns a call as its first report alone shows it; `None` for any other entry.
     pub fn of(entry: &LogEntry) -> Option<Self> {
         let call = Calls::from_iter([entry]).whole().pop()?;
-        Some(Self::head(entry)?.with(&call))
+        Some(Self::head(entry)?.with(call))
     }
 
     /// Returns the cells that only the first report of a call gives; `None` for any other entry.
     pub fn head(entry: &LogEntry) -> Option<Self> {
-        let intent = call::intent(entry).filter(|_| call::class(entry).is_some())?;
-
-        let attribution = entry.event.as_ref()?.attribution.as_ref();
-        let person = attribution
-            .and_then(|it| it.initiator.clone())
-            .filter(|it| !it.subject.is_empty())
-            .unwrap_or_default();
-        let tool = match &intent.tool {
-            Some(tool) if !tool.server_id.is_empty() && !tool.name.is_empty() => {
-                format!("{}/{}", tool.server_id, tool.name)
-            }
-            _ => call::tool_name(intent).to_owned(),
-        };
-        let amount = money(intent.amount_minor, Currency::parse(&intent.currency));
-        let title = Some(intent.title()).filter(|title| !title.is_empty());
-
-        let mut row = Self {
+        let head = CallHead::new(entry).filter(|_| call::class(entry).is_some())?;
+        Some(Self {
             index: entry.index.into(),
             happened_unix_ns: happened(entry).into(),
             committed_unix_ns: entry.committed_unix_ns.into(),
             session: call::session_id(entry).to_owned(),
-            person: person.subject,
-            issuer: person.issuer,
-            agent: entry.agent_id().to_owned(),
-            tool,
-            outline: title.unwrap_or_else(|| intent.verb().label().to_ascii_lowercase()),
-            amount,
             rule_set: hex::encode(&entry.decision.as_ref()?.rule_set_digest),
-            ..Self::default()
-        };
-
-        // A shell's own name says least.
-        let resources = intent.resources_beside_title().chain(&intent.resources);
-        add_distinct(&mut row.resources, resources.map(|it| &it.uri));
-        Some(row)
+            ..Self::from(head)
+        })
     }
 
     /// Adds what the whole call says to a [`Self::head`].
     #[must_use]
-    pub fn with(mut self, call: &Call) -> Self {
+    pub fn with(mut self, call: Call) -> Self {
         for report in &call.reports {
-            let is_retry = report.same_call_as.is_none() && report.index != self.index.0;
+            let is_retry = report.same_call_as.is_none()
+                && report.other_session.is_empty()
+                && report.index != self.index.0;
             self.reports.push(CallReport {
                 index: report.index.into(),
                 vantage: report
@@ -289,18 +279,19 @@ impl CallRow {
         }
         self.approval = call.approval(now_ns()).map(CallApproval::from);
 
-        let (outcome, outcome_index) = CallOutcome::of(call);
-        (self.outcome, self.outcome_index) = (outcome, outcome_index.map(Decimal));
-        add_distinct(
-            &mut self.resources,
-            call.ends.iter().flat_map(|it| &it.resources),
-        );
+        self.state = State::of_call(&call, now_ns());
 
-        let Totals { records, paid, .. } = call.totals();
-        let paid = paid
-            .into_iter()
-            .map(|(currency, minor)| money(minor, currency));
-        (self.records, self.paid) = (records.into(), Vec::from_iter(paid).join(", "));
+        let (outcome, outcome_index) = CallOutcome::of(&call);
+        (self.outcome, self.outcome_index) = (outcome, outcome_index.map(Decimal));
+        self.resources = self.head.with_results(&call);
+        if let Some(first) = call.first_reports().next() {
+            self.amount = money(first.amount_minor, Currency::parse(&first.currency));
+        }
+        self.model = call.model().to_owned();
+
+        let totals = call.totals();
+        (self.records, self.paid) = (totals.records.into(), call_record::paid(&totals));
+        self.call = call;
         self
     }
 
@@ -349,6 +340,21 @@ impl CallRow {
     }
 }
 
+impl From<CallHead> for CallRow {
+    fn from(head: CallHead) -> Self {
+        Self {
+            person: head.person.clone(),
+            issuer: head.issuer.clone(),
+            agent: head.agent.clone(),
+            tool: head.tool.clone(),
+            outline: head.outline.clone(),
+            resources: head.resources.clone(),
+            head,
+            ..Self::default()
+        }
+    }
+}
+
 impl From<Approval<'_>> for CallApproval {
     fn from(approval: Approval<'_>) -> Self {
         let (state, answer) = match approval {
@@ -365,15 +371,6 @@ impl From<Approval<'_>> for CallApproval {
             index: answer.map(|it| it.index.into()),
             summary: approval.to_string(),
         }
-    }
-}
-
-/// Formats an amount, as in `12.00 EUR`. Empty for 0.
-pub fn money(minor: u64, currency: Option<Currency>) -> String {
-    match currency {
-        _ if minor == 0 => String::new(),
-        Some(currency) => currency.format(minor),
-        None => format!("{minor} minor units"),
     }
 }
 

@@ -171,13 +171,17 @@ impl ContainmentIndex {
             .flat_map(|containment| &containment.in_use)
             .filter_map(|identity| identity.target.as_ref())
             .map(key);
-
+        let contained = self
+            .in_force()
+            .filter_map(|it| it.subject())
+            .filter(|it| it.tenant_id == self.tenant && it.kind() != TargetKind::Tenant);
         let all: BTreeSet<_> = self
             .states
             .keys()
             .cloned()
             .chain(sessions)
             .chain(identities)
+            .chain(contained.map(key))
             .collect();
         all.iter()
             .map(|(kind, id)| self.target(*kind, id))
@@ -268,6 +272,11 @@ pub fn verified_containment<'a>(
     let ProofStatus::Complete(size) = &lineage.proof else {
         return None;
     };
+
+    // A query that ends earlier lacks a later release.
+    if lineage.period.as_ref().is_some_and(|it| it.end != u64::MAX) {
+        return None;
+    }
 
     // Only the entry list of a start key is certain to be read in full.
     let is_start = lineage

@@ -57,9 +57,10 @@ impl Attempts {
     /// Returns the resources, systems, servers and tools of which every attempt was denied, or is
     /// still waiting.
     pub(super) fn blocked(&self, calls: &Calls) -> BTreeMap<Dimension, BTreeSet<String>> {
+        let calls = calls.whole();
         let targets = |is_stopped: bool| {
-            let attempts = calls.attempts();
-            attempts
+            calls
+                .iter()
                 .filter(move |it| (Reach::of(it) == Reach::Blocked) == is_stopped)
                 .flat_map(|it| &it.reports)
                 .flat_map(|it| self.asked.get(&it.index).into_iter().flatten())

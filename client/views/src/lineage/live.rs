@@ -6,23 +6,28 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
+    sync::OnceLock,
 };
 
 use anyhow::{Result, ensure};
 use proofline_client::ErrorKind;
 use proofline_proto::v1::{self, Dimension, event::Body};
-use proofline_verifier::model::{call, fold::Part, targets::is_report};
+use proofline_verifier::model::{
+    State, StateCounts, call,
+    fold::{Part, WholeCalls},
+};
 use proofline_verifier::{
     EntryKey, EntryKeys, LineageEdge, LineageNode, LogEntry, VerifiedPage, describe::QuantityTally,
 };
 
 use super::{
-    blocked::Attempts,
     result::{Completeness, QueryResult},
+    usage::{self, Usage},
 };
 use crate::{
-    action::{Action, ActionOutcome, event_body, is_action, is_blocked},
+    action::{Action, ActionOutcome, event_body, is_action},
     basis::{Basis, WithBasis},
+    clock::now_ns,
     entry::happened,
 };
 
@@ -128,14 +133,6 @@ impl SessionNode {
     }
 }
 
-/// Event counts and the highest classification of a key. Orders by severity.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct KeyUsage {
-    pub classification: v1::Classification,
-    pub allowed: u64,
-    pub refused: u64,
-}
-
 /// The entries of a query, with the sessions, keys and actions that they show.
 #[derive(Default)]
 pub struct LiveLineage {
@@ -147,8 +144,9 @@ pub struct LiveLineage {
     pub nodes: Vec<LineageNode>,
     pub edges: Vec<LineageEdge>,
     pub sessions: BTreeMap<String, SessionNode>,
-    pub reached: BTreeMap<Dimension, BTreeMap<String, KeyUsage>>,
-    attempts: Attempts,
+    /// These two are derived from the entries when they are first needed.
+    calls: OnceLock<WholeCalls>,
+    usage: OnceLock<Usage>,
     pub quantities: QuantityTally,
     streamed: BTreeSet<u64>,
     /// Sessions whose later entries belong to the result, as do those of their new descendants.
@@ -271,10 +269,9 @@ impl LiveLineage {
 
     /// Pairs one of the result's entries with its outcome.
     pub fn action<'a>(&'a self, entry: &'a LogEntry) -> WithBasis<Action<'a>> {
-        let attempt =
-            call::intent(entry).and_then(|_| self.quantities.calls().attempt_of(entry.index.0));
+        let call = self.calls().containing(entry.index.0);
         let outcome = || {
-            let index = attempt?.outcome()?.index;
+            let index = call::intent(entry).and(call)?.outcome()?.index;
             let Body::ActionOutcome(report) = event_body(self.entries.get(&index)?)? else {
                 return None;
             };
@@ -288,7 +285,7 @@ impl LiveLineage {
             value: Action {
                 entry,
                 outcome: outcome(),
-                attempt,
+                call,
             },
             basis: self.basis_of(entry.index.0),
         }
@@ -296,8 +293,8 @@ impl LiveLineage {
 
     /// Returns the entry with the strictest verdict on an action.
     pub fn strictest<'a>(&'a self, action: &Action<'a>) -> &'a LogEntry {
-        let report = action
-            .attempt
+        let report = call::intent(action.entry)
+            .and(action.call)
             .and_then(|it| it.strictest())
             .filter(|it| it.is_blocked());
         report
@@ -305,16 +302,28 @@ impl LiveLineage {
             .unwrap_or(action.entry)
     }
 
-    /// Returns the resources, systems, servers and tools that only blocked calls name.
-    pub fn blocked(&self) -> BTreeMap<Dimension, BTreeSet<String>> {
-        self.attempts.blocked(self.quantities.calls())
+    pub fn calls(&self) -> &WholeCalls {
+        self.calls.get_or_init(|| self.quantities.calls().into())
     }
 
-    /// Returns the actions in log order.
+    /// Counts the calls of some sessions by their states.
+    pub fn states(&self, is_wanted: impl Fn(&str) -> bool) -> StateCounts {
+        let now_ns = now_ns();
+        let calls = self.calls().iter().filter(|it| is_wanted(&it.session));
+        calls.map(|it| State::of_call(it, now_ns)).collect()
+    }
+
+    /// Returns how each key was used, by its kind.
+    pub fn usage(&self) -> &Usage {
+        self.usage
+            .get_or_init(|| usage::count(self.entries.values(), self.calls()))
+    }
+
+    /// Returns the actions in log order, each call once.
     pub fn actions(&self) -> impl DoubleEndedIterator<Item = WithBasis<Action<'_>>> {
         self.entries
             .values()
-            .filter(|entry| is_action(entry))
+            .filter(|entry| is_action(entry) && !self.calls().is_repeat(entry.index.0))
             .map(|entry| self.action(entry))
     }
 
@@ -381,12 +390,10 @@ impl LiveLineage {
             return;
         }
         self.quantities.add(entry);
+        (self.calls, self.usage) = Default::default();
         let Some(event) = &entry.event else {
             return;
         };
-
-        self.attempts.add(entry, keys);
-        self.count_usage(entry, event, keys);
 
         let Some(session) = &event.session else {
             return;
@@ -412,42 +419,5 @@ impl LiveLineage {
             .entry(session_id.clone())
             .or_default()
             .add(entry.index.0, event, keys);
-    }
-
-    /// Counts an event under each key that it carries.
-    fn count_usage(&mut self, entry: &LogEntry, event: &v1::Event, keys: &EntryKeys) {
-        let resources: Vec<&v1::Resource> = match &event.body {
-            Some(Body::ActionIntent(intent)) => intent.resources.iter().collect(),
-            Some(Body::ActionOutcome(outcome)) => outcome
-                .accesses
-                .iter()
-                .filter_map(|access| access.resource.as_ref())
-                .collect(),
-            Some(Body::DataAccess(access)) => access.resource.iter().collect(),
-            _ => Vec::new(),
-        };
-
-        // A target says itself whether it served an access.
-        let is_refused = match &event.body {
-            Some(Body::DataAccess(access)) if is_report(event) => {
-                access.status() == v1::OutcomeStatus::Denied
-            }
-            _ => is_blocked(entry) && !is_report(event),
-        };
-
-        for key in &keys.carried {
-            let by_value = self.reached.entry(key.dimension).or_default();
-            let usage = by_value.entry(key.value.clone()).or_default();
-            if is_refused {
-                usage.refused += 1;
-            } else {
-                usage.allowed += 1;
-            }
-            usage.classification = resources
-                .iter()
-                .filter(|resource| resource.uri == key.value)
-                .map(|resource| resource.classification())
-                .fold(usage.classification, Ord::max);
-        }
     }
 }

@@ -89,6 +89,14 @@ pub async fn resolve(
     matching: MatchMode,
     connection: &Connection,
 ) -> Result<ResolvedName> {
+    // A pasted name often has a blank at its end.
+    let is_padded = typed.trim() != typed && matching == MatchMode::Completing;
+    let typed = if is_padded && !super::is_recorded(tenant, dimension, typed, connection).await {
+        typed.trim()
+    } else {
+        typed
+    };
+
     let as_typed = ResolvedName::choose(dimension, typed, BTreeSet::new(), matching)?;
     let prefix = typed
         .strip_suffix('*')

@@ -291,7 +291,9 @@ async fn people_see_why_an_answer_is_short(kit: &Kit, gateway: &mut Collector) {
         .collect();
     assert_eq!(
         lines[0],
-        ["ENTRY", "HAPPENED", "AGENT", "PERSON", "EVENT", "VERDICT"]
+        [
+            "ENTRY", "HAPPENED", "AGENT", "PERSON", "EVENT", "VERDICT", "STATE"
+        ]
     );
     // The collector says that it happened a nanosecond after 1970 began.
     assert_eq!(

@@ -71,5 +71,6 @@ fn agent_summary(
         technical_owner: owners.technical_owner,
         revocation_paths: owners.revocation_paths,
         deployment: owners.deployment,
+        name: owners.name,
     })
 }

@@ -1,5 +1,6 @@
 //! The charts of a pack.
 
+use crate::audit::tables::CallCells;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -114,7 +115,9 @@ fn largest(title: &str, series: &[Series], mut bars: Vec<Bar>) -> Option<(String
 }
 
 fn over_time(audit: &Audit) -> Option<(String, String)> {
-    audit.calls.refusals().next()?;
+    let later = audit.later_attempts();
+    let is_call = |call: &&CallCells| !call.is_unasked && !later.contains(&call.at.index);
+    audit.calls.refusals().find(is_call)?;
     let start_ns = audit.proof.context.start.unix_ns.max(audit.founded_unix_ns);
     let from = start_ns - start_ns % HOUR_NS;
     let span = audit.end_ns().saturating_sub(from).max(1);
@@ -131,6 +134,7 @@ fn over_time(audit: &Audit) -> Option<(String, String)> {
         let own = audit
             .calls
             .refusals()
+            .filter(is_call)
             .filter(|call| is_own(call.at.unix_ns));
         let denied = own
             .clone()

@@ -25,8 +25,8 @@ pub(super) fn section(audit: &Audit) -> String {
     format!(
         "<h2>Sample {}</h2><p class=\"note\">{} of a population of {}, chosen by the seed <code>{}</code>. The verifier recomputes the population and the choice.{unproven} A link that is not in the pack is not proven to be absent from the log.</p>{chains}<p class=\"note\">All columns: <code>tables/sample.csv</code>.</p>\n",
         proof_badge(audit.is_proven(Topic::Events)),
-        count(audit.sample.len() as u64, "action", "actions"),
-        grouped(audit.proof.population),
+        count(audit.sample.len() as u64, "call", "calls"),
+        grouped(audit.population),
         safe(&asked.seed),
     )
 }

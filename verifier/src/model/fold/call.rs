@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::mem::take;
 
 use proofline_proofs::ActivityClass;
 use proofline_proto::v1::{OutcomeStatus, Verdict};
@@ -97,7 +98,9 @@ impl Call {
 
     /// Returns the first report of each attempt that has one.
     pub fn first_reports(&self) -> impl Iterator<Item = &Report> {
-        self.reports.iter().filter(|it| it.same_call_as.is_none())
+        self.reports
+            .iter()
+            .filter(|it| it.same_call_as.is_none() && it.other_session.is_empty())
     }
 
     /// Returns the report that the end in an entry names, or else the earliest one.
@@ -106,6 +109,13 @@ impl Call {
         let id = &self.ends.iter().find(|it| it.index == end)?.report_id;
         let named = self.reports.iter().find(|it| it.event_id == *id);
         named.or(self.reports.first())
+    }
+
+    /// Returns the first model that a report names; empty if none does.
+    #[must_use]
+    pub fn model(&self) -> &str {
+        let mut models = self.reports.iter().map(|it| it.model.as_str());
+        models.find(|it| !it.is_empty()).unwrap_or_default()
     }
 
     /// Returns whether it only tested the rules.
@@ -118,7 +128,7 @@ impl Call {
     #[must_use]
     pub fn strictest(&self) -> Option<&Report> {
         let strictness = |report: &Report| match report.verdict() {
-            _ if report.is_unasked => 0,
+            _ if report.is_unasked || report.learns_of_refusal => 0,
             Verdict::Unspecified => 0,
             Verdict::Allow => 1,
             _ if report.awaits_confirmation => 2,
@@ -222,18 +232,41 @@ impl Call {
         attempts.into_iter().map(of).sum()
     }
 
-    /// Takes it apart, so that it can be added to other calls again.
-    pub fn into_parts(self) -> impl Iterator<Item = Part> {
-        let reports = self.reports.into_iter().map(Part::Report);
-        reports
-            .chain(self.ends.into_iter().map(|end| {
+    /// Takes it apart, so that it can be added to other calls again. Each part comes with its session.
+    pub fn into_parts(self) -> impl Iterator<Item = (String, Part)> {
+        let reports = self
+            .reports
+            .into_iter()
+            .map(|mut it| (take(&mut it.other_session), Part::Report(it.into())));
+        let ends = self.ends.into_iter().map(|mut end| {
+            let session = take(&mut end.other_session);
+            (
+                session,
                 if end.is_seal {
                     Part::Seal(end)
                 } else {
                     Part::End(end)
-                }
-            }))
-            .chain(self.answers.into_iter().map(Part::Answer))
+                },
+            )
+        });
+        let answers = self
+            .answers
+            .into_iter()
+            .map(|it| (String::new(), Part::Answer(it)));
+
+        reports
+            .chain(ends)
+            .chain(answers)
+            .map(move |(other, part)| {
+                (
+                    if other.is_empty() {
+                        self.session.clone()
+                    } else {
+                        other
+                    },
+                    part,
+                )
+            })
     }
 
     /// If an attempt began by using an approval, returns that request.

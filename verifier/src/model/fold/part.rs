@@ -15,7 +15,7 @@ use crate::model::quantity::Quantities;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Part {
     /// Somebody reported the call.
-    Report(Report),
+    Report(Box<Report>),
     /// Somebody reported how it ended.
     End(End),
     /// A person answered its request.
@@ -78,6 +78,36 @@ pub struct Report {
     /// The key of its request to a relay; empty if it has none.
     #[prost(bytes = "vec", tag = "17")]
     pub request_key: Vec<u8>,
+    /// Equal for the attempts of one agent at one exact action; empty unless it was blocked.
+    #[prost(bytes = "vec", tag = "18")]
+    pub action_key: Vec<u8>,
+    /// The id that its agent gave the call.
+    #[prost(string, tag = "19")]
+    pub call_id: String,
+    /// By its collector's clock.
+    #[prost(fixed64, tag = "20")]
+    pub observed_unix_ns: u64,
+    /// The server of its tool.
+    #[prost(string, tag = "21")]
+    pub server: String,
+    /// The model that its agent reported.
+    #[prost(string, tag = "22")]
+    pub model: String,
+    /// The minor units that it asked to move.
+    #[prost(uint64, tag = "23")]
+    pub amount_minor: u64,
+    /// Their currency; empty if it is not named.
+    #[prost(string, tag = "24")]
+    pub currency: String,
+    /// The rules that matched, and the built-in checks that deny.
+    #[prost(string, repeated, tag = "25")]
+    pub matched_rules: Vec<String>,
+    /// In a whole call: it was denied because a person had refused the call's request.
+    #[prost(bool, tag = "26")]
+    pub learns_of_refusal: bool,
+    /// In a whole call: its session, if telemetry reported it in another than the call's.
+    #[prost(string, tag = "27")]
+    pub other_session: String,
 }
 
 /// An outcome, or a target's report that a blocked call ran.
@@ -140,6 +170,9 @@ pub struct End {
     /// It is no outcome that somebody reported, but a forced seal.
     #[prost(bool, tag = "19")]
     pub is_seal: bool,
+    /// As for a report.
+    #[prost(string, tag = "20")]
+    pub other_session: String,
 }
 
 /// A signed answer to an approval request, or its withdrawal.
@@ -166,6 +199,8 @@ pub struct Answer {
     is_confirmation: bool,
     #[prost(bool, tag = "8")]
     pub(super) is_withdrawal: bool,
+    #[prost(fixed64, tag = "9")]
+    pub(super) expires_unix_ns: u64,
 }
 
 impl Part {
@@ -182,7 +217,7 @@ impl Part {
         };
 
         let part = match call::intent(entry) {
-            Some(_) => Self::Report(Report::of(entry, event)),
+            Some(intent) => Self::Report(Report::of(entry, event, intent).into()),
             None => Self::End(End::of(entry, event)?),
         };
         Some((call::session_id(entry).to_owned(), part))
@@ -202,15 +237,35 @@ impl Report {
         self.is_refused() && !self.is_unasked
     }
 
+    /// Returns whether it made or repeated a request that a person must answer.
+    #[must_use]
+    pub fn is_request(&self) -> bool {
+        self.is_blocked() && !self.action_digest.is_empty()
+    }
+
+    /// Returns when it happened. No clock can move that past its commit.
+    #[must_use]
+    pub fn happened_unix_ns(&self) -> u64 {
+        self.observed_unix_ns.min(self.committed_unix_ns)
+    }
+
+    /// If telemetry reported it in `CONVERSATION/AGENT`, returns where a guard may have.
+    #[must_use]
+    pub fn guards_session<'a>(&self, own: &'a str) -> Option<&'a str> {
+        let (conversation, _) = own.rsplit_once('/')?;
+        (self.is_unasked && !self.call_id.is_empty()).then_some(conversation)
+    }
+
     pub(super) fn is_refused(&self) -> bool {
         !matches!(self.verdict(), Verdict::Allow | Verdict::Unspecified)
             && !self.awaits_confirmation
     }
 
-    fn of(entry: &LogEntry, event: &v1::Event) -> Self {
+    fn of(entry: &LogEntry, event: &v1::Event, intent: &v1::ActionIntent) -> Self {
         let decision = entry.decision.as_ref();
         let relations = call::relations(entry);
         let deciding_rules = rules_that_may_decide(entry);
+        let tool = intent.tool.as_ref();
 
         Self {
             index: entry.index.0,
@@ -235,6 +290,21 @@ impl Report {
                 .request
                 .as_ref()
                 .map_or_else(Vec::new, |it| it.key.clone()),
+            action_key: if call::was_blocked(entry) {
+                action_key(entry.agent_id(), intent)
+            } else {
+                Vec::new()
+            },
+            call_id: tool.map_or_else(String::new, |it| it.call_id.clone()),
+            observed_unix_ns: event.observed_unix_ns,
+            server: tool.map_or_else(String::new, |it| it.server_id.clone()),
+            model: call::model(entry).to_owned(),
+            amount_minor: intent.amount_minor,
+            currency: Currency::parse(&intent.currency)
+                .map_or_else(String::new, |it| it.to_string()),
+            matched_rules: call::deciding_rules(entry).map(str::to_owned).collect(),
+            learns_of_refusal: false,
+            other_session: String::new(),
         }
     }
 }
@@ -291,6 +361,7 @@ impl End {
                 .filter(|_| !call::is_mismatch(entry))
                 .map_or_else(Vec::new, |it| it.intent_event_id.clone()),
             is_seal: false,
+            other_session: String::new(),
             vantage: event.vantage,
             status: status.into(),
             rank: outcome.map_or(0, |it| call::outcome_rank(it).into()),
@@ -326,9 +397,9 @@ impl Answer {
 
     fn of(entry: &LogEntry, action: Action) -> Option<(String, Self)> {
         let (request, kind) = ApprovalAnswer::of(&action)?;
-        let (session, action_digest) = match action {
-            Action::ResolveApproval(it) => (it.session_id, it.action_digest),
-            Action::WithdrawApproval(it) => (it.session_id, it.action_digest),
+        let (session, action_digest, expires_unix_ns) = match action {
+            Action::ResolveApproval(it) => (it.session_id, it.action_digest, it.expires_unix_ns),
+            Action::WithdrawApproval(it) => (it.session_id, it.action_digest, 0),
             _ => return None,
         };
 
@@ -342,9 +413,23 @@ impl Answer {
             is_granted: kind == ApprovalAnswer::Approved,
             is_confirmation: kind == ApprovalAnswer::Confirmed,
             is_withdrawal: kind == ApprovalAnswer::Withdrawn,
+            expires_unix_ns,
         };
         Some((session, answer))
     }
+}
+
+/// A denial names no digest of its action, so this stands in for it.
+fn action_key(agent: &str, intent: &v1::ActionIntent) -> Vec<u8> {
+    let mut exact = intent.clone();
+    if let Some(tool) = &mut exact.tool {
+        tool.call_id.clear();
+    }
+
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&exact.encode_length_delimited_to_vec());
+    hasher.update(agent.as_bytes());
+    hasher.finalize().as_bytes().to_vec()
 }
 
 /// An entry does not tell a rule that stops calls from one that alerts.

@@ -251,6 +251,13 @@ pub(super) async fn unknown_incident_warning(
     }
 
     let known = views::incident::list(tenant, Listing::All, connection).await?;
+    if known.get(id).is_some_and(|it| !it.is_open()) {
+        return Ok(Some(format!(
+            "incident {} is closed: open another for this containment\n",
+            escape(id)
+        )));
+    }
+
     let is_unknown = known.get(id).and_then(Incident::opened).is_none();
     let id = escape(id);
     Ok(is_unknown.then(|| {

@@ -1,10 +1,11 @@
 //! Entries as CSV.
 
 use proofline_proto::v1::Dimension;
+use proofline_verifier::model::State;
 use proofline_verifier::{AnswerEntry, EntryKeys, csv_record};
 use proofline_views::{calls::CallRow, describe, entry::DecodedEntry};
 
-const COLUMNS: [&str; 12] = [
+const COLUMNS: [&str; 13] = [
     "index",
     "committed",
     "kind",
@@ -17,6 +18,7 @@ const COLUMNS: [&str; 12] = [
     "person",
     "resources",
     "amount",
+    "state",
 ];
 
 pub(super) fn heading() -> String {
@@ -47,5 +49,6 @@ pub(super) fn line(found: &AnswerEntry, described: &DecodedEntry) -> String {
         person.map_or_else(String::new, |it| it.key()),
         resources.join("; "),
         call.map_or_else(String::new, |it| it.amount),
+        State::of_entry(&found.entry, None, 0).map_or_else(String::new, |it| it.to_string()),
     ])
 }

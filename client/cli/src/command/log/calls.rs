@@ -22,14 +22,14 @@ use crate::{
 };
 
 const HEADINGS: [&str; 10] = [
-    "ENTRY", "HAPPENED", "PERSON", "AGENT", "VERDICT", "RULE", "OUTCOME", "CALL", "RESOURCE",
+    "ENTRY", "HAPPENED", "PERSON", "AGENT", "STATE", "RULE", "OUTCOME", "CALL", "RESOURCE",
     "DECISION",
 ];
 const TABLE_ROWS: usize = 100;
 
 #[derive(Debug, Default, Args)]
 #[command(after_help = "\
-A row is a whole call. VERDICT is that of its first report. DECISION says what followed: a denial at another reporter, or \
+A row is a whole call, however often it was asked for. STATE is made from its verdicts, its approval and its result. DECISION names a denial at another reporter, or \
 who answered its approval request.
 
 A call must match every filter. The command proves that none is missing, and the log records the query. Without a person, agent, \
@@ -234,7 +234,7 @@ fn verdict_names() -> PossibleValuesParser {
 
 /// Says what the table rests on.
 fn notes(table: &CallTable) -> Vec<String> {
-    let count = describe::count(table.total, "call");
+    let count = calls::count_in_words(table.total.0, table.possible_repeats.0);
     let mut notes = vec![match &table.summary {
         None => format!("{count}, NOT PROVEN: {}", calls::UNPROVEN),
         Some(it) if it.completeness() == lineage::Completeness::Complete => {
@@ -315,8 +315,9 @@ fn row(call: &CallRow) -> [String; 10] {
         describe::minute(call.happened_unix_ns.0),
         call.person.clone(),
         call.agent.clone(),
-        call.verdict.name().to_owned(),
-        call.deciding_rules.join(" "),
+        call.state.to_string(),
+        call.strictest()
+            .map_or_else(String::new, |it| it.deciding_rules.join(" ")),
         match call.target {
             Some(seen) => format!("{} (target: {seen})", call.outcome.name()),
             None => call.outcome.name().to_owned(),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proofline_proto::v1::{self, Classification, Dimension, OutcomeStatus, event::Body};
 use proofline_verifier::{EntryKeys, LogEntry};
 use proofline_views::{
-    action::{Reach, is_blocked},
+    action::Reach,
     entry::session_of,
     lineage::{LiveLineage, principal_key},
 };
@@ -94,16 +94,18 @@ impl<'a> Graph<'a> {
 
         // An outcome that belongs to an intent is drawn with that intent.
         let paired: BTreeSet<_> = lineage
-            .entries
-            .values()
-            .filter_map(|entry| Some(lineage.action(entry).value.outcome?.index))
+            .calls()
+            .iter()
+            .flat_map(|it| &it.ends)
+            .filter(|it| it.is_outcome())
+            .map(|it| it.index)
             .collect();
         // A call that several sources report is drawn once.
-        for entry in lineage
-            .entries
-            .values()
-            .filter(|entry| !paired.contains(&entry.index.0) && entry.same_call_as().is_none())
-        {
+        for entry in lineage.entries.values().filter(|entry| {
+            !paired.contains(&entry.index.0)
+                && entry.same_call_as().is_none()
+                && !lineage.calls().is_repeat(entry.index.0)
+        }) {
             graph.add(lineage, entry, &agents);
         }
 
@@ -115,7 +117,7 @@ impl<'a> Graph<'a> {
                 Column::Data => Dimension::Resource,
             };
             usage.classification = lineage
-                .reached
+                .usage()
                 .get(&dimension)
                 .and_then(|all| all.get(id))
                 .map_or_else(Default::default, |reached| reached.classification);
@@ -161,7 +163,7 @@ impl<'a> Graph<'a> {
         };
         // An access or the use of a credential reports what has already happened, so its verdict
         // stopped nothing.
-        let happened = if is_blocked(entry) {
+        let happened = if lineage.action(entry).is_blocked() {
             Reach::RanDespiteBlock
         } else {
             Reach::Reached

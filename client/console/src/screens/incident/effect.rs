@@ -1,6 +1,7 @@
 //! The effect of a containment: each outlet's delivery result, and the actions that ran despite the
 //! block.
 
+use proofline_views::action::OpenCalls;
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
@@ -18,8 +19,6 @@ use crate::{
     html::{self, Tone, badge, note, table, text, words},
     loadable::Loadable,
 };
-
-const CARRIED_OUT_SHOWN: usize = 20;
 
 pub(super) fn show(
     at: &RequestContext,
@@ -61,6 +60,25 @@ pub(super) fn show(
                 h3 { "Ran despite the block" }
                 (violations(at, effect))
             }
+        }
+    }
+}
+
+/// Lists what had its permission before the containment.
+pub(super) fn still_open(at: &RequestContext, open: &OpenCalls) -> Markup {
+    html! {
+        @if !open.calls.is_empty() || !open.complete {
+            (note(Tone::Open, html! {
+                strong { "Still open: " @if !open.complete { "at least " } (html::count(open.calls.len(), "call")) ". " }
+                "They had their verdict before, and may run:"
+                @for call in &open.calls { " " (at.entry(call.index)) " " (text(&call.tool)) }
+            }))
+        }
+        @if let Some(last) = open.tokens.iter().map(|it| it.expires_unix_ns).max() {
+            (note(Tone::Open, html! {
+                strong { (html::count(open.tokens.len(), "access token")) " had not expired. " }
+                "A target that does not ask the ledger accepts the last until " (html::time(last)) "."
+            }))
         }
     }
 }
@@ -171,7 +189,7 @@ fn violations(at: &RequestContext, effect: &ContainmentEffect) -> Markup {
         @if !effect.ran_afterwards.is_empty() {
             p {
                 strong { (html::count(effect.ran_afterwards.len(), "earlier call")) " reported as run afterwards:" }
-                @for action in effect.ran_afterwards.iter().take(CARRIED_OUT_SHOWN) {
+                @for action in effect.ran_afterwards.iter() {
                     " " (at.entry(action.index.0)) " " (text(&action.tool))
                 }
             }
@@ -189,7 +207,7 @@ fn violations(at: &RequestContext, effect: &ContainmentEffect) -> Markup {
                 },
             ))
             ul {
-                @for action in effect.carried_out.iter().take(CARRIED_OUT_SHOWN) {
+                @for action in effect.carried_out.iter() {
                     li {
                         (at.entry(action.index.0)) " " (text(&action.tool)) " "
                         (text(&action.resource))

@@ -1,6 +1,7 @@
 //! Renders an incident: the triggering event, containment state, blast radius, and the buttons that
 //! contain it.
 
+use crate::{containment_state::decide_with, params::QueryParams};
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use maud::{Markup, html};
@@ -74,7 +75,7 @@ impl IncidentScreen {
                 }
 
                 @if let Some(incident) = incident {
-                    (self.incidents.panel("Stages", |_| stages::show(at, incident)))
+                    (self.incidents.panel("Stages", |_| stages::show(at, incident, &self.signers)))
                 }
                 @for (containment, effect) in
                     self.containments().into_iter().filter_map(|containment| {
@@ -86,7 +87,12 @@ impl IncidentScreen {
                         .and_then(|target| self.containment.get()?.session(&target.id));
                     (effect.panel(
                         &format!("Since containment {}", containment.containment_id),
-                        |effect| effect::show(at, effect, containment, session, &self.outlets),
+                        |effect| html! {
+                            @if let Some(open) = self.open_calls.get(&containment.containment_id).filter(|_| containment.is_in_force()) {
+                                (open.show(|open| effect::still_open(at, open)))
+                            }
+                            (effect::show(at, effect, containment, session, &self.outlets))
+                        },
                     ))
                 }
                 @if let Some(report) = &self.targets {
@@ -95,6 +101,8 @@ impl IncidentScreen {
                 @if lineage_query.is_some() {
                     (self.lineage.problems())
                     (self.below(at))
+                } @else if !self.subjects.is_empty() {
+                    (html::note(Tone::Plain, "A halt covers every agent, so it has no blast radius and no export. Calls lists what they did, and Audit exports it."))
                 }
             }
         });
@@ -117,7 +125,7 @@ impl IncidentScreen {
     }
 
     /// The triggering event: the cause, or else the first event with the most severe finding in the
-    /// day before the cause or the last event.
+    /// day before the cause or the last event, and after the last release.
     fn alarm(&self) -> Option<&LogEntry> {
         let proven = self.lineage.entries.values().filter(|entry| {
             entry.event.is_some() && self.lineage.basis_of(entry.index.0).is_verified()
@@ -126,8 +134,14 @@ impl IncidentScreen {
             Some(cause) => cause.committed_unix_ns,
             None => proven.clone().map(happened).max()?,
         };
-        let recent = proven
-            .filter(|entry| (end.saturating_sub(24 * HOUR_NS)..=end).contains(&happened(entry)));
+        let releases = self
+            .containments()
+            .into_iter()
+            .filter_map(|it| Some(it.release.as_ref()?.committed_unix_ns));
+        let start = releases
+            .filter(|it| *it < end)
+            .fold(end.saturating_sub(24 * HOUR_NS), u64::max);
+        let recent = proven.filter(|entry| (start..=end).contains(&happened(entry)));
 
         // Any event of a session identifies its actor. An agent or a credential serves many.
         let is_of_sessions = self
@@ -342,6 +356,21 @@ impl IncidentScreen {
             .into_iter()
             .filter(|containment| containment.is_in_force())
             .collect();
+        let open_incident = self
+            .incident(at)
+            .filter(|it| it.is_open())
+            .map_or("", |it| &it.incident_id);
+        let severity = self
+            .alarm()
+            .and_then(finding)
+            .map(|it| it.severity())
+            .filter(|it| *it == v1::Severity::Critical);
+        let is_linked = |id| {
+            self.incidents
+                .get()
+                .is_some_and(|all| all.opened().any(|it| it.containments.contains(&id)))
+        };
+        let unlinked = in_force.iter().find(|it| !is_linked(it.containment_id));
         let is_held = |target| {
             self.containment.get().is_some_and(|known| {
                 known
@@ -360,7 +389,7 @@ impl IncidentScreen {
                     };
                     button disabled title=(why) { (label) }
                 } @else {
-                    (decide(at, operation, &target.id, label))
+                    (decide_with(at, &QueryParams::of("do", operation).and("id", &target.id).and("incident", open_incident), label))
                 }
             }
             @for containment in &in_force {
@@ -371,10 +400,11 @@ impl IncidentScreen {
                     format!("Release containment {}", containment.containment_id),
                 ))
             }
-            @if let (None, Some(containment), 2..) =
-                (self.incident(at), in_force.first(), at.roles.apply_version)
-            {
-                (decide(at, "incident", containment.containment_id, "Open an incident"))
+            @if let ("", Some(containment), 2..) = (open_incident, unlinked, at.roles.apply_version) {
+                @let query = QueryParams::of("do", "incident")
+                    .and("id", containment.containment_id)
+                    .and("severity", severity.map(words).unwrap_or_default());
+                (decide_with(at, &query, "Open an incident"))
             }
         }
     }

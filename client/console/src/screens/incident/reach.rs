@@ -25,19 +25,23 @@ const KINDS: [Dimension; 6] = [
 ];
 
 pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Markup {
-    if lineage.reached.is_empty() {
+    let usage = lineage.usage();
+    if usage.is_empty() {
         return html::empty(lineage.none("No events."));
     }
 
-    let blocked = lineage.blocked();
+    let is_only_tried = |used: &KeyUsage| used.reached == 0 && used.blocked > 0;
+    let has_blocked = KINDS
+        .iter()
+        .filter_map(|it| usage.get(it))
+        .flatten()
+        .any(|(_, it)| is_only_tried(it));
     let kinds = |is_blocked: bool| {
         html! {
             @for kind in KINDS {
-                @let names = lineage.reached.get(&kind).into_iter().flatten();
+                @let names = usage.get(&kind).into_iter().flatten();
                 @let names: Vec<_> = names
-                    .filter(|(name, _)| {
-                        blocked.get(&kind).is_some_and(|keys| keys.contains(*name)) == is_blocked
-                    })
+                    .filter(|(_, used)| is_only_tried(used) == is_blocked)
                     .collect();
                 @if !names.is_empty() {
                     (of_kind(at, lineage, kind, &names, is_blocked))
@@ -47,6 +51,7 @@ pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Markup {
     };
 
     html! {
+        p { (lineage.call_counts(|_| true)) }
         @for quantity in lineage.quantities.phrases() {
             p.lead {
                 strong { (quantity) }
@@ -58,7 +63,7 @@ pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Markup {
             p { "Of that, " strong { (despite_block.join(" and ")) } " despite a block." }
         }
         (kinds(false))
-        @if !blocked.is_empty() {
+        @if has_blocked {
             h3 { "Blocked, and never reached" }
             (kinds(true))
         }
@@ -74,7 +79,7 @@ fn of_kind(
 ) -> Markup {
     let mut worst_first = reached.to_vec();
     // Not by count: rows would reorder as events arrive.
-    worst_first.sort_by_key(|(_, usage)| Reverse((usage.classification, usage.allowed > 0)));
+    worst_first.sort_by_key(|(_, usage)| Reverse((usage.classification, usage.reached > 0)));
 
     let rows = html! {
         @for (name, usage) in worst_first.iter().take(NAMES_SHOWN) {
@@ -86,8 +91,8 @@ fn of_kind(
                         small { (words(usage.classification)) }
                     }
                 }
-                td { (html::number(usage.allowed)) }
-                td { (html::number(usage.refused)) }
+                td { (html::number(usage.reached)) }
+                td { (html::number(usage.blocked)) }
             }
         }
     };
@@ -113,7 +118,7 @@ fn of_kind(
                     }
                 }
             }
-            (table(&["Name", "Allowed events", "Blocked events"], "", rows))
+            (table(&["Name", "Reached", "Blocked"], "", rows))
             @if reached.len() > NAMES_SHOWN {
                 @let starts = lineage
                     .starts

@@ -2,6 +2,8 @@
 //! deadlines, and the button for the
 //! next.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
 use proofline_proto::v1::{IncidentCause, IncidentStage};
 use proofline_verifier::model;
@@ -16,7 +18,11 @@ use crate::{
     params::QueryParams,
 };
 
-pub(super) fn show(at: &RequestContext, incident: &Incident) -> Markup {
+pub(super) fn show(
+    at: &RequestContext,
+    incident: &Incident,
+    signers: &BTreeMap<u64, String>,
+) -> Markup {
     let notes = || incident.steps.iter().filter(|step| !step.note.is_empty());
     let next_stage = STAGES
         .into_iter()
@@ -32,9 +38,8 @@ pub(super) fn show(at: &RequestContext, incident: &Incident) -> Markup {
                     strong { (html::label(stage)) }
                     small.muted {
                         @if let Some(step) = reached {
-                            a href=(at.link("/entry", "index", step.index)) {
-                                (html::ago(step.at_unix_ns))
-                            }
+                            a href=(at.link("/entry", "index", step.index)) { (html::ago(step.at_unix_ns)) }
+                            @if let Some(names) = signers.get(&step.index) { " by " (text(names)) }
                         } @else if incident.next_stage() == Some(stage) {
                             "next"
                         }

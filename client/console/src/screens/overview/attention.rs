@@ -1,11 +1,14 @@
-//! One list of everything that waits for a person, the newest first. It says "nothing" only when
+//! One list of everything that waits for a person: incidents and critical findings, and then the rest, the
+//! newest first. It says "nothing" only when
 //! every source has answered.
 
+use proofline_index::SevereFinding;
+use proofline_proto::v1::Severity;
 use std::cmp::Reverse;
 
 use maud::{Markup, Render, html};
 use proofline_client::SILENCE_MAX_NS;
-use proofline_index::{Coverage, Ranked};
+use proofline_index::Coverage;
 use proofline_proto::v1::Dimension;
 use proofline_views::{
     approval::{Approval, PendingApprovals},
@@ -20,10 +23,7 @@ use crate::{
     html::{self, Tone, text, words},
     icon::Icon,
     loadable::Loadable,
-    params::QueryParams,
 };
-
-const ITEMS_MAX: usize = 50;
 
 #[derive(Default)]
 pub(super) struct Attention {
@@ -37,16 +37,16 @@ enum Item<'a> {
     Approval(&'a Approval),
     Incident(&'a Incident),
     Containment(&'a Containment),
-    Finding(&'a Ranked),
+    Finding(&'a SevereFinding),
     SilentCollector(&'a CollectorActivity),
 }
 
 impl Attention {
-    /// `severe` are the rules with severe findings, as far as the index has come.
+    /// `severe` are the severe findings, as far as the index has come.
     pub(super) fn panel(
         &self,
         at: &RequestContext,
-        severe: &[Ranked],
+        severe: &[SevereFinding],
         coverage: Option<&Coverage>,
     ) -> Markup {
         let is_silent = |collector: &&CollectorActivity| {
@@ -83,7 +83,8 @@ impl Attention {
                 .filter(is_silent)
                 .map(Item::SilentCollector),
         );
-        items.sort_by_key(|item| Reverse(item.unix_ns()));
+        items.sort_by_key(|item| Reverse((item.is_grave(), item.unix_ns())));
+        let (shown, links) = at.pages("page", items.len());
 
         // A source that has loaded renders nothing here, so only the notices of the others remain.
         let unanswered = [
@@ -104,22 +105,12 @@ impl Attention {
             }
             @if !items.is_empty() {
                 ul.feed {
-                    @for item in items.iter().take(ITEMS_MAX) {
+                    @for item in items.get(shown).unwrap_or_default() {
                         (item.show(at))
                     }
                 }
             }
-            @if items.len() > ITEMS_MAX {
-                p.muted {
-                    "The newest " (ITEMS_MAX) " of " (html::number(items.len())) ". See all "
-                    a href=(at.address("/approvals", &QueryParams::default())) { "approvals" }
-                    ", and all "
-                    a href=(at.address("/incidents", &QueryParams::default())) {
-                        "incidents and containments"
-                    }
-                    "."
-                }
-            }
+            (links)
             @for problem in &unanswered {
                 (problem)
             }
@@ -143,12 +134,20 @@ fn nothing<T>(_: &T) -> Markup {
 }
 
 impl Item<'_> {
+    fn is_grave(&self) -> bool {
+        match self {
+            Self::Incident(_) => true,
+            Self::Finding(finding) => finding.severity == Severity::Critical,
+            Self::Approval(_) | Self::Containment(_) | Self::SilentCollector(_) => false,
+        }
+    }
+
     fn unix_ns(&self) -> u64 {
         match self {
             Self::Approval(request) => request.asked_unix_ns,
             Self::Incident(incident) => incident.opened().map_or(0, |step| step.at_unix_ns),
             Self::Containment(containment) => containment.began_unix_ns,
-            Self::Finding(rule) => rule.counts.last_unix_ns,
+            Self::Finding(finding) => finding.last_unix_ns,
             Self::SilentCollector(collector) => collector.count.last_unix_ns,
         }
     }
@@ -223,15 +222,16 @@ impl Item<'_> {
                     @if !containment.is_in_force() { " · released" }
                 },
             ),
-            Self::Finding(Ranked { name, counts }) => row(
-                &format!("rule {name}"),
+            Self::Finding(finding) => row(
+                &format!("rule {} {}", finding.rule, finding.session),
                 Tone::Bad,
                 Icon::Rule,
-                at.link("/incident", "entry", counts.last_index),
-                &html! { "Finding: " (text(name)) },
+                at.link("/incident", "entry", finding.last_index),
+                &html! { "Finding: " (text(&finding.rule)) },
                 html! {
-                    (html::severity(counts.severity)) " " (html::count(counts.findings, "time"))
-                    " in the last day"
+                    (html::severity(finding.severity)) " "
+                    (html::count(finding.count, "time")) " in the last day"
+                    @if !finding.session.is_empty() { ", in session " (text(&finding.session)) }
                 },
             ),
             Self::SilentCollector(collector) => row(

@@ -40,7 +40,7 @@ impl CommandSearch {
             kinds: vec![ContentKind::Prompt, ContentKind::Arguments],
             from_unix_ns: now_ns().saturating_sub(days(at) * 86_400 * SECOND_NS),
             to_unix_ns: None,
-            before_index: None,
+            before_index: at.query.number("before").ok().flatten(),
             limit: MATCHES_MAX,
             purpose: PURPOSE.to_owned(),
         };
@@ -108,6 +108,9 @@ fn results(at: &RequestContext, found: &SearchResult) -> Markup {
     html! {
         (table(&["Entry", "Time", "Session", "Match"], &none, rows))
         (note(Tone::Plain, html! { "Not searched: " (found.gaps().join(", ")) "." }))
+        @if let Some(oldest) = found.matches.iter().map(|it| it.index.0).min().filter(|_| found.matches.len() >= MATCHES_MAX as usize) {
+            (at.older("Older matches", oldest))
+        }
     }
 }
 

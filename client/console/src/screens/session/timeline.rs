@@ -7,11 +7,14 @@ use std::{
 };
 
 use maud::{Markup, html};
-use proofline_proto::v1::{self, Dimension, TargetKind, Verdict, entry_core, event::Body};
-use proofline_verifier::{LogEntry, WATCH_KEY, WatchCoverage, describe, model::call};
+use proofline_proto::v1::{self, Dimension, TargetKind, entry_core, event::Body};
+use proofline_verifier::{
+    LogEntry, WATCH_KEY, WatchCoverage, describe,
+    model::{Concern, State, call},
+};
 use proofline_views::{
-    action::{event_body, is_action, is_blocked},
-    clock::now_ns,
+    action::{event_body, is_action},
+    clock::{HOUR_NS, now_ns},
     entry::{DecodedEntry, happened, session_of},
     review::ApprovalAnswer,
     rules::RuleDescriptions,
@@ -20,10 +23,13 @@ use proofline_views::{
 use crate::{
     content::{self, ContentState},
     context::RequestContext,
-    html::{self, Tone, badge, text, time},
+    html::{self, text, time},
     icon::Icon,
     trace::LineageTrace,
 };
+
+const DAY_NS: u64 = 24 * HOUR_NS;
+const REPEATS_SHOWN: usize = 5;
 
 pub(super) struct Timeline<'a> {
     lineage: &'a LineageTrace,
@@ -122,6 +128,10 @@ impl<'a> Timeline<'a> {
         self.entries.values().flatten().copied()
     }
 
+    pub(super) fn has(&self, session: &str) -> bool {
+        self.entries.contains_key(session)
+    }
+
     pub(super) fn gaps(&self) -> usize {
         self.rows
             .iter()
@@ -176,12 +186,17 @@ impl<'a> Timeline<'a> {
             let first = self
                 .entries
                 .get(child)
-                .and_then(|entries| entries.first())
-                .map_or(u64::MAX, |entry| entry.index.0);
+                .and_then(|entries| {
+                    entries
+                        .iter()
+                        .map(|entry| (happened(entry), entry.index.0))
+                        .min()
+                })
+                .unwrap_or((u64::MAX, 0));
             let before = spawns.get(child).copied().unwrap_or_else(|| {
                 shown
                     .iter()
-                    .rposition(|entry| entry.index.0 < first)
+                    .rposition(|entry| (happened(entry), entry.index.0) < first)
                     .map_or(0, |position| position + 1)
             });
             nested.entry(before).or_default().push((first, *child));
@@ -207,8 +222,8 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    /// An outcome is shown in the row of its intent. It gets its own row only if a rule found
-    /// something in it, and so does bookkeeping.
+    /// Returns the entries by their times. A call has one row, with its repeats and its outcome. That gets
+    /// its own row only if a rule found something in it, and so does bookkeeping.
     fn with_own_row(&self, own: &[&'a LogEntry]) -> Vec<&'a LogEntry> {
         let beside: BTreeSet<_> = own
             .iter()
@@ -222,19 +237,12 @@ impl<'a> Timeline<'a> {
                 .any(|finding| finding.kind() != v1::FindingKind::BuiltIn)
         };
 
-        let mut shown = Vec::<&LogEntry>::new();
-        for entry in own.iter().filter(|entry| {
-            !(beside.contains(&entry.index.0) || is_bookkeeping(entry)) || has_rule(entry)
-        }) {
-            // Telemetry may report a prompt after its calls.
-            let is_prompt = matches!(event_body(entry), Some(Body::IntentDeclared(_)));
-            let later = shown
-                .iter()
-                .rev()
-                .take_while(|earlier| is_prompt && happened(earlier) > happened(entry))
-                .count();
-            shown.insert(shown.len() - later, entry);
-        }
+        let mut shown = own.to_vec();
+        shown.retain(|entry| {
+            !self.lineage.calls().is_repeat(entry.index.0)
+                && (!(beside.contains(&entry.index.0) || is_bookkeeping(entry)) || has_rule(entry))
+        });
+        shown.sort_by_key(|entry| happened(entry));
         shown
     }
 
@@ -278,25 +286,11 @@ impl<'a> Timeline<'a> {
     }
 
     fn sub_agent(&self, session: &str) -> Markup {
-        let actions = || {
-            self.entries
-                .get(session)
-                .into_iter()
-                .flatten()
-                .filter(|entry| is_action(entry))
-        };
-        let blocked = actions()
-            .filter(|entry| self.lineage.action(entry).is_blocked())
-            .count();
-
         html! {
             "Sub-agent "
             strong { (text(self.lineage.sessions.get(session).map_or("", |node| &node.agent))) }
             " "
-            span.muted { (text(session)) " · " (html::count(actions().count(), "action")) }
-            @if blocked > 0 {
-                " " (badge(Tone::Bad, format!("{} not allowed", html::number(blocked))))
-            }
+            span.muted { (text(session)) } " · " (self.lineage.call_counts(|it| it == session))
         }
     }
 
@@ -334,13 +328,19 @@ impl<'a> Timeline<'a> {
 
     fn entry(&self, Details { at, content, rules }: &Details<'_>, entry: &'a LogEntry) -> Markup {
         let action = self.lineage.action(entry);
-        let verdict = entry.decision.as_ref().map(v1::Decision::verdict);
-        let findings = || call::findings(entry).filter(html::is_notable);
+        let (state, strictest) = (action.state(), self.lineage.strictest(&action));
+        let findings = || call::findings(strictest).filter(html::is_notable);
+        let own_call = call::intent(entry).and(action.call);
+        let reports = || {
+            own_call
+                .iter()
+                .flat_map(|it| &it.reports)
+                .filter_map(|it| self.lineage.entries.get(&it.index))
+        };
 
-        let (icon, tone) = match (event_body(entry), verdict) {
-            (_, Some(Verdict::Deny)) => (Icon::Blocked, "bad"),
-            _ if call::awaits_confirmation(entry) => (Icon::Call, "open"),
-            (_, Some(Verdict::RequireApproval | Verdict::StepUp)) => (Icon::Waiting, "open"),
+        let (icon, tone) = match (event_body(entry), state.map(State::concern)) {
+            (_, Some(Concern::Grave)) => (Icon::Blocked, "bad"),
+            (_, Some(Concern::Open)) => (Icon::Waiting, "open"),
             (Some(Body::IntentDeclared(_)), _) => (Icon::Prompt, "prompt"),
             (Some(Body::ActionIntent(_)), _) => (Icon::Call, "call"),
             (Some(Body::DataAccess(_) | Body::MemoryAccess(_)), _) => (Icon::Data, "call"),
@@ -349,8 +349,16 @@ impl<'a> Timeline<'a> {
             _ => (Icon::Dot, ""),
         };
 
-        let answers = (verdict == Some(Verdict::RequireApproval))
-            .then(|| ApprovalAnswer::all(entry, self.lineage.entries.values()));
+        let answers = own_call.map(|call| {
+            let entries = call
+                .answers
+                .iter()
+                .filter_map(|it| self.lineage.entries.get(&it.index));
+            ApprovalAnswer::of_call(call, entries)
+        });
+        let spans_days = self
+            .span
+            .is_some_and(|(first, last)| first / DAY_NS != last / DAY_NS);
 
         let ended = action
             .outcome
@@ -362,17 +370,23 @@ impl<'a> Timeline<'a> {
             .as_ref()
             .map(|outcome| outcome.report.duration_ms.saturating_mul(1_000_000))
             .filter(|duration_ns| *duration_ns > 0);
-        let took = reported.or_else(|| ended?.checked_sub(happened(entry)));
+        let began = own_call
+            .and_then(|it| it.first_reports().last())
+            .map_or(happened(entry), |it| it.happened_unix_ns());
+        let took = reported.or_else(|| ended?.checked_sub(began));
 
-        let has_verdict = is_action(entry)
-            || is_blocked(entry)
-            || findings().next().is_some()
-            || entry.same_call_as().is_some();
+        let has_label = is_action(entry)
+            || own_call.is_some()
+            || state.is_some_and(|it| it.concern() != Concern::None)
+            || findings().next().is_some();
         let rule_descriptions = findings()
             .map(|finding| rules.of(&finding.rule_id))
             .filter(|description| !description.is_empty());
         let texts = || {
-            [entry.index.0]
+            let with_arguments = reports()
+                .map(|it| it.index.0)
+                .find(|it| content.of(*it).is_some());
+            [with_arguments.unwrap_or(entry.index.0)]
                 .into_iter()
                 .chain(action.outcome.as_ref().map(|outcome| outcome.index))
                 .filter_map(|index| content.of(index))
@@ -384,8 +398,15 @@ impl<'a> Timeline<'a> {
                 div.what {
                     div {
                         (title(at, entry))
-                        @if has_verdict {
-                            " " (at.verdict(entry))
+                        @if has_label {
+                            " " (at.labelled(state, strictest))
+                        }
+                    }
+                    @if reports().nth(1).is_some() {
+                        div.muted {
+                            "Also reported or asked for in"
+                            @for report in reports().skip(1).take(REPEATS_SHOWN) { " " (at.entry(report.index.0)) }
+                            @if let more @ 1.. = reports().skip(1 + REPEATS_SHOWN).count() { " and " (more) " more" }
                         }
                     }
                     @for description in rule_descriptions {
@@ -400,7 +421,7 @@ impl<'a> Timeline<'a> {
                             small.muted { "(entry " (at.entry(decision.index)) ")" }
                         }
                     }
-                    @if let Some(token) = describe::token(entry) {
+                    @if let Some(token) = reports().find_map(describe::token) {
                         div { span.muted { "Access: " } (text(&token)) }
                     }
                     @if action.outcome.is_some() || action.lacks_outcome() {
@@ -413,7 +434,7 @@ impl<'a> Timeline<'a> {
                 div.when {
                     (self.bar(happened(entry), took.unwrap_or(0), tone))
                     small.muted {
-                        (html::clock(happened(entry)))
+                        @if spans_days { (time(happened(entry))) } @else { (html::clock(happened(entry))) }
                         @if let Some(took) = took {
                             " · " (html::elapsed(took))
                         }
@@ -478,7 +499,8 @@ fn title(at: &RequestContext, entry: &LogEntry) -> Markup {
             let target = summary.strip_prefix(&tool.name).unwrap_or(&summary);
             html! {
                 strong { (text(&tool.name)) }
-                span.target { (text(target)) }
+                " "
+                span.target { (text(target.trim_start())) }
             }
         }
         Some(Body::SubAgentSpawned(spawn)) => {

@@ -46,6 +46,9 @@ pub enum Field {
     ResponseId,
     FinishReasons,
     InputTokens,
+    /// Input that `InputTokens` leaves out.
+    CacheReadTokens,
+    CacheWriteTokens,
     OutputTokens,
     SystemInstructions,
     InputMessages,
@@ -240,6 +243,8 @@ pub static FIELDS: &[FieldRule] = &[
     row(Field::InputTokens, RuleScope::ModelCalls, Vercel, "ai.usage.inputTokens"),
     row(Field::InputTokens, RuleScope::ModelCalls, Vercel, "ai.usage.promptTokens"),
     row(Field::InputTokens, RuleScope::ModelCalls, ClaudeCode, "input_tokens"),
+    row(Field::CacheReadTokens, RuleScope::ModelCalls, ClaudeCode, "cache_read_tokens"),
+    row(Field::CacheWriteTokens, RuleScope::ModelCalls, ClaudeCode, "cache_creation_tokens"),
     row(Field::InputTokens, RuleScope::ModelCalls, Codex, "input_token_count"),
     row(Field::OutputTokens, RuleScope::ModelCalls, GenAi, "gen_ai.usage.output_tokens"),
     row(Field::OutputTokens, RuleScope::ModelCalls, OlderGenAi, "gen_ai.usage.completion_tokens"),

@@ -54,7 +54,13 @@ pub(super) fn model_call<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft
             .into_iter()
             .take(EVENT_LIST_MAX)
             .collect(),
-        input_tokens: span.number(Field::InputTokens),
+        input_tokens: [
+            Field::InputTokens,
+            Field::CacheReadTokens,
+            Field::CacheWriteTokens,
+        ]
+        .into_iter()
+        .fold(0, |sum, field| span.number(field).saturating_add(sum)),
         output_tokens: span.number(Field::OutputTokens),
         status: status(span).into(),
         error_type: error_type(span),
@@ -113,6 +119,13 @@ pub(super) fn tool_call<'a>(
         },
     };
     let result = span.get(Field::Result).cloned().map(value::result);
+    let read = result.clone().map(ToolResult::read);
+    let status = match status {
+        v1::OutcomeStatus::Succeeded if read.as_ref().is_some_and(|it| it.is_error) => {
+            v1::OutcomeStatus::Failed
+        }
+        status => status,
+    };
     let happened = if status == v1::OutcomeStatus::Succeeded {
         classifier.happen(&call, result.as_ref())
     } else {
@@ -135,7 +148,7 @@ pub(super) fn tool_call<'a>(
         duration_ms: duration_ms(span),
         accesses: happened.accesses,
         records: happened.records,
-        bytes_in: result.map_or(0, |result| ToolResult::read(result).size_bytes()),
+        bytes_in: read.map_or(0, |it| it.size_bytes()),
         amount_minor: happened.amount_minor,
         currency: intent.currency.clone(),
         ..Default::default()

@@ -13,7 +13,7 @@ pub struct Coverage {
     pub events: u64,
     /// Those that name both an initiator and an agent.
     pub attributed: u64,
-    /// Those that name a credential, or whose session has one.
+    /// Those that name a credential or ask for a token, or whose session has a credential.
     pub with_credential: u64,
     /// Those that name a purpose, or whose session has one.
     pub with_purpose: u64,
@@ -38,7 +38,12 @@ pub fn coverage_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Cover
         match &entry.event {
             Some(event) => {
                 coverage.count(event);
-                coverage.with_credential += u64::from(entry.credential_id().is_some());
+                coverage.with_credential += u64::from(
+                    proofline_verifier::model::call::credentials(entry)
+                        .next()
+                        .is_some()
+                        || event.token_request.is_some(),
+                );
                 coverage.with_purpose += u64::from(entry.purpose_ids().next().is_some());
                 coverage.again += u64::from(entry.same_call_as().is_some());
             }

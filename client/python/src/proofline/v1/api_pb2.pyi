@@ -1212,7 +1212,7 @@ class ListAgentsResponse(_message.Message):
     def __init__(self, agents: _Optional[_Iterable[_Union[AgentSummary, _Mapping]]] = ..., next_after: _Optional[str] = ...) -> None: ...
 
 class AgentSummary(_message.Message):
-    __slots__ = ("tenant_id", "agent_id", "state", "first_seen_index", "first_seen_unix_ns", "business_owner", "technical_owner", "revocation_paths", "deployment")
+    __slots__ = ("tenant_id", "agent_id", "state", "first_seen_index", "first_seen_unix_ns", "business_owner", "technical_owner", "revocation_paths", "deployment", "name")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     AGENT_ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -1222,6 +1222,7 @@ class AgentSummary(_message.Message):
     TECHNICAL_OWNER_FIELD_NUMBER: _ClassVar[int]
     REVOCATION_PATHS_FIELD_NUMBER: _ClassVar[int]
     DEPLOYMENT_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     agent_id: str
     state: _entry_pb2.AgentState
@@ -1231,7 +1232,8 @@ class AgentSummary(_message.Message):
     technical_owner: str
     revocation_paths: _containers.RepeatedScalarFieldContainer[str]
     deployment: _event_pb2.Deployment
-    def __init__(self, tenant_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., state: _Optional[_Union[_entry_pb2.AgentState, str]] = ..., first_seen_index: _Optional[int] = ..., first_seen_unix_ns: _Optional[int] = ..., business_owner: _Optional[str] = ..., technical_owner: _Optional[str] = ..., revocation_paths: _Optional[_Iterable[str]] = ..., deployment: _Optional[_Union[_event_pb2.Deployment, _Mapping]] = ...) -> None: ...
+    name: str
+    def __init__(self, tenant_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., state: _Optional[_Union[_entry_pb2.AgentState, str]] = ..., first_seen_index: _Optional[int] = ..., first_seen_unix_ns: _Optional[int] = ..., business_owner: _Optional[str] = ..., technical_owner: _Optional[str] = ..., revocation_paths: _Optional[_Iterable[str]] = ..., deployment: _Optional[_Union[_event_pb2.Deployment, _Mapping]] = ..., name: _Optional[str] = ...) -> None: ...
 
 class ListCollectorsRequest(_message.Message):
     __slots__ = ("after_collector_id", "page_size", "tenant_id")

@@ -1,0 +1,171 @@
+//! Where the tables of layout 6 differ from those of layout 5: docs/reference/audit-tables.md.
+//! Every byte of them is part of the format.
+
+use std::collections::BTreeSet;
+
+use proofline_proofs::internal::{ListReader, MissingList, ProvenLists};
+use proofline_proofs::{EntryIndex, sample_positions};
+
+use super::tables::{Table, optional};
+use super::{Audit, Difference};
+use crate::model::call_record::CallRecord;
+use crate::model::fold::Call;
+
+impl Audit {
+    pub(super) fn call_records(&self) -> Table {
+        let calls = self.folded.calls.whole();
+        let rows = self.records(&calls).filter_map(|it| it.cells());
+        Table {
+            name: "calls",
+            columns: CallRecord::COLUMNS.into(),
+            rows: rows.map(Vec::from).collect(),
+        }
+    }
+
+    pub(super) fn call_resources(&self) -> Table {
+        let calls = self.folded.calls.whole();
+        let mut rows = Vec::new();
+        for record in self.records(&calls) {
+            let CallRecord {
+                head, call, start, ..
+            } = record;
+            let ends = call.ends.iter().filter(|end| end.index >= start);
+            let of_results: BTreeSet<_> = ends.flat_map(|end| &end.resources).collect();
+
+            for resource in head.with_results(call) {
+                let is_asked = head.resources.contains(&resource) && !record.is_carried_over();
+                let is_in_result = of_results.contains(&resource);
+                if is_asked || is_in_result {
+                    rows.push(vec![
+                        optional(call.first_reports().next().map(|it| it.index)),
+                        resource,
+                        is_asked.to_string(),
+                        is_in_result.to_string(),
+                    ]);
+                }
+            }
+        }
+
+        Table {
+            name: "call-resources",
+            columns: vec!["entry", "resource", "asked", "in_result"],
+            rows,
+        }
+    }
+
+    /// Returns the size of the population, and the position and the entry of each sampled call.
+    ///
+    /// A file without every event has only the attempts that the seed drew. Those that continue a call are
+    /// left out, so each call has the same chance.
+    pub(super) fn draw(&self) -> (u64, Vec<(u64, EntryIndex)>) {
+        let (population, drawn) = (self.proof.population, self.proof.sample.clone());
+        let Some(asked) = self
+            .scope
+            .sample
+            .as_ref()
+            .filter(|_| self.has(Difference::WholeCalls))
+        else {
+            return (population, drawn);
+        };
+        let end = Some(asked.before_index)
+            .filter(|it| *it != 0)
+            .unwrap_or(u64::MAX);
+        let period = self.proof.context.start.index..end;
+
+        if self.has_calls_table() {
+            let calls = self.folded.calls.whole();
+            let firsts = self
+                .records(&calls)
+                .filter_map(|it| Some(it.call.first_reports().next()?.index));
+            let firsts = Vec::from_iter(firsts.filter(|index| period.contains(index)));
+
+            let size = firsts.len() as u64;
+            let positions = sample_positions(&self.query.tenant_id, &asked.seed, size, asked.size);
+            let entry = |position: u64| {
+                Some((
+                    position,
+                    EntryIndex(*firsts.get(usize::try_from(position).ok()?)?),
+                ))
+            };
+            return (size, positions.into_iter().filter_map(entry).collect());
+        }
+
+        let repeats = self.later_attempts();
+        let in_period = repeats
+            .iter()
+            .filter(|index| period.contains(index))
+            .count();
+        let firsts = drawn
+            .into_iter()
+            .filter(|(_, index)| !repeats.contains(&index.0));
+        (
+            population.saturating_sub(in_period as u64),
+            firsts.collect(),
+        )
+    }
+
+    /// Returns the first reports in the period that the ledger counts as calls, although they continue one.
+    pub(super) fn later_attempts(&self) -> BTreeSet<u64> {
+        let mut later = BTreeSet::new();
+        for call in self
+            .folded
+            .calls
+            .whole()
+            .iter()
+            .filter(|it| !it.is_self_test())
+        {
+            let firsts = call.reports.iter().filter(|it| it.same_call_as.is_none());
+            later.extend(
+                firsts
+                    .map(|it| it.index)
+                    .filter(|index| Some(*index) != call.first),
+            );
+        }
+        later.split_off(&self.proof.context.start.index)
+    }
+
+    /// Returns the lists with the beginnings of the calls that are carried over.
+    pub(super) fn missing_for_earlier_calls(&self, lists: &ProvenLists) -> Vec<MissingList> {
+        let mut reader = ListReader::new(lists);
+        let start = self.proof.context.start.index;
+        let has_records = self.has(Difference::WholeCalls) && self.has_calls_table();
+
+        for attempt in self.folded.calls.attempts().filter(|_| has_records) {
+            let ends_in_period = attempt.ends.iter().any(|end| end.index >= start);
+            let key = self.session_key(&attempt.session);
+            if let Some(first) = attempt
+                .first
+                .filter(|first| ends_in_period && *first < start)
+            {
+                reader.read(&key, &key, first..first + 1);
+                reader.outcomes(&key, &[(&[], first)], first..start);
+            }
+            if let Some(request) = attempt
+                .retried_request()
+                .filter(|it| *it < start && (ends_in_period || attempt.first >= Some(start)))
+            {
+                reader.read(&key, &key, request..request + 1);
+            }
+        }
+        reader.missing
+    }
+
+    /// Returns the calls that have a report or an end in the period.
+    fn records<'a>(&'a self, calls: &'a [Call]) -> impl Iterator<Item = CallRecord<'a>> {
+        let start = self.proof.context.start.index;
+        calls.iter().filter_map(move |call| {
+            let is_of_period = call.first_reports().any(|it| it.index >= start)
+                || call.ends.iter().any(|it| it.index >= start);
+            let head = self
+                .folded
+                .head(call)
+                .filter(|_| is_of_period && !call.is_self_test())?;
+            Some(CallRecord {
+                head,
+                call,
+                start,
+                now_ns: self.end_ns(),
+            })
+        })
+    }
+}
