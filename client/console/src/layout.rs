@@ -1,7 +1,6 @@
 //! The page layout around every screen: navigation, search, ledger status and the equivalent
 //! commands.
 
-use crate::trace;
 use maud::{DOCTYPE, Markup, html};
 use proofline_verifier::{VerifiedCheckpoint, escape};
 use proofline_views::clock::SECOND_NS;

@@ -4,13 +4,13 @@ use anyhow::{Result, ensure};
 use maud::{Markup, html};
 use proofline_client::ErrorKind;
 use proofline_proto::v1::{self, Dimension, LineageDirection};
-use proofline_verifier::{DEPTH_MAX, LogEntry, describe::Quantities, rfc3339_of_nanoseconds};
+use proofline_verifier::{DEPTH_MAX, LogEntry, describe::Quantities};
 use proofline_views::{
     self as views, Basis, WithBasis,
     action::Action,
     calls::{self, CallRow},
     entry::{happened, session_of},
-    lineage::{LiveLineage, ProofStatus, Window, WindowBound},
+    lineage::{LiveLineage, ProofStatus, QueryResult, Window, WindowBound},
 };
 
 use crate::{
@@ -161,8 +161,21 @@ impl<S: Screen> View<S> {
             self.count_entries(self.update(|screen| part(screen).entries.len()));
             Ok(())
         };
-        let proof = match views::lineage::trace(walk, purpose, self.connection(), add_page).await {
-            Ok(result) => ProofStatus::from(&result),
+        let traced = async {
+            let result =
+                views::lineage::trace(walk, purpose.clone(), self.connection(), add_page).await?;
+            let window = Window {
+                from: params.time("from")?.map(WindowBound::UnixNs),
+                to: None,
+                purpose,
+            };
+            let rest = self.complete_held_calls(part, &window).await?;
+            let mut proofs = rest.iter().map(ProofStatus::from);
+            let gap = proofs.find(|it| !matches!(it, ProofStatus::Complete(_)));
+            anyhow::Ok(gap.unwrap_or_else(|| ProofStatus::from(&result)))
+        };
+        let proof = match Box::pin(traced).await {
+            Ok(proof) => proof,
             Err(error) => {
                 let PageError { kind, text } = self.error(&error);
                 ProofStatus::Failed(kind, text)
@@ -195,6 +208,21 @@ impl<S: Screen> View<S> {
 
         self.update(|screen| part(screen).0.proof = proof);
         Ok(())
+    }
+
+    async fn complete_held_calls(
+        &self,
+        part: fn(&mut S) -> &mut LineageTrace,
+        window: &Window,
+    ) -> Result<Vec<QueryResult>> {
+        let sessions = self.update(|screen| part(screen).sessions_of_held_calls());
+        let keys = Vec::from_iter(
+            sessions
+                .iter()
+                .map(|id| views::lineage::key(&self.tenant, Dimension::Session, id)),
+        );
+        let add = |entry: &LogEntry| self.update(|screen| part(screen).0.complete_call(entry));
+        views::lineage::each_entry(&keys, window, self.connection(), add).await
     }
 }
 

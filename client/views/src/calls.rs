@@ -286,6 +286,7 @@ pub fn csv(rows: &[CallRow]) -> String {
             head: &row.head,
             call: &row.call,
             start: 0,
+            is_carried_over: false,
             now_ns,
         };
         let target = row.target.unwrap_or_default().to_owned();

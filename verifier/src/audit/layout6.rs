@@ -9,7 +9,7 @@ use proofline_proofs::{EntryIndex, sample_positions};
 use super::tables::{Table, optional};
 use super::{Audit, Difference};
 use crate::model::call_record::CallRecord;
-use crate::model::fold::Call;
+use crate::model::fold::{Call, Calls};
 
 impl Audit {
     pub(super) fn call_records(&self) -> Table {
@@ -33,7 +33,7 @@ impl Audit {
             let of_results: BTreeSet<_> = ends.flat_map(|end| &end.resources).collect();
 
             for resource in head.with_results(call) {
-                let is_asked = head.resources.contains(&resource) && !record.is_carried_over();
+                let is_asked = head.resources.contains(&resource) && !record.is_carried_over;
                 let is_in_result = of_results.contains(&resource);
                 if is_asked || is_in_result {
                     rows.push(vec![
@@ -76,8 +76,9 @@ impl Audit {
             let calls = self.folded.calls.whole();
             let firsts = self
                 .records(&calls)
+                .filter(|it| !it.is_carried_over)
                 .filter_map(|it| Some(it.call.first_reports().next()?.index));
-            let firsts = Vec::from_iter(firsts.filter(|index| period.contains(index)));
+            let firsts = Vec::from_iter(firsts.filter(|index| *index < end));
 
             let size = firsts.len() as u64;
             let positions = sample_positions(&self.query.tenant_id, &asked.seed, size, asked.size);
@@ -153,6 +154,19 @@ impl Audit {
     /// Returns the calls that have a report or an end in the period.
     fn records<'a>(&'a self, calls: &'a [Call]) -> impl Iterator<Item = CallRecord<'a>> {
         let start = self.proof.context.start.index;
+
+        // A repeat becomes a call of its own when both attempts turn out to have run.
+        let mut earlier = Calls::default();
+        let parts = calls
+            .iter()
+            .filter(|it| it.first < Some(start))
+            .cloned()
+            .flat_map(Call::into_parts);
+        for (session, part) in parts.filter(|(_, part)| part.index() < start) {
+            earlier.add_part(&session, part);
+        }
+        let counted = BTreeSet::from_iter(earlier.whole().iter().filter_map(|it| it.first));
+
         calls.iter().filter_map(move |call| {
             let is_of_period = call.first_reports().any(|it| it.index >= start)
                 || call.ends.iter().any(|it| it.index >= start);
@@ -164,6 +178,7 @@ impl Audit {
                 head,
                 call,
                 start,
+                is_carried_over: call.first.is_some_and(|it| counted.contains(&it)),
                 now_ns: self.end_ns(),
             })
         })

@@ -77,6 +77,8 @@ pub struct CallRecord<'a> {
     pub call: &'a Call,
     /// The period's first entry. What the call had reported before that is left to the earlier period.
     pub start: u64,
+    /// An earlier period has counted it.
+    pub is_carried_over: bool,
     /// The time of its state.
     pub now_ns: u64,
 }
@@ -113,15 +115,6 @@ impl CallRecord<'_> {
         "carried_over",
     ];
 
-    /// Returns whether the call began before the period.
-    #[must_use]
-    pub fn is_carried_over(&self) -> bool {
-        self.call
-            .first_reports()
-            .next()
-            .is_some_and(|it| it.index < self.start)
-    }
-
     /// Returns a cell for each column; `None` if the call lacks a first report.
     #[must_use]
     pub fn cells(&self) -> Option<[String; 27]> {
@@ -130,7 +123,7 @@ impl CallRecord<'_> {
         let totals = self.totals();
         let asked = money(first.amount_minor, Currency::parse(&first.currency));
         let [asked_minor, asked_currency] = match first.amount_minor {
-            minor if minor == 0 || self.is_carried_over() => Default::default(),
+            minor if minor == 0 || self.is_carried_over => Default::default(),
             minor => [minor.to_string(), first.currency.clone()],
         };
         let [paid_minor, paid_currency] = match Vec::from_iter(&totals.paid).as_slice() {
@@ -177,7 +170,7 @@ impl CallRecord<'_> {
             asked_currency,
             paid_minor,
             paid_currency,
-            self.is_carried_over().to_string(),
+            self.is_carried_over.to_string(),
         ])
     }
 

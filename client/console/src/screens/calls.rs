@@ -23,7 +23,7 @@ use crate::{
     layout::PageContent,
     loadable::PageError,
     params::QueryParams,
-    targets, trace,
+    targets,
     view::{Screen, View},
 };
 

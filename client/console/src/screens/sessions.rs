@@ -18,7 +18,6 @@ use crate::{
     layout::PageContent,
     loadable::Loadable,
     params::QueryParams,
-    trace,
     view::{Screen, View},
 };
 

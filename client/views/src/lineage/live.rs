@@ -14,7 +14,7 @@ use proofline_client::ErrorKind;
 use proofline_proto::v1::{self, Dimension, event::Body};
 use proofline_verifier::model::{
     State, StateCounts, call,
-    fold::{Part, WholeCalls},
+    fold::{Part, Report, WholeCalls},
 };
 use proofline_verifier::{
     EntryKey, EntryKeys, LineageEdge, LineageNode, LogEntry, VerifiedPage, describe::QuantityTally,
@@ -243,6 +243,36 @@ impl LiveLineage {
             node.clone_into(&mut self.node);
             self.streamed.insert(entry.index.0);
             self.insert(entry, &keys);
+        }
+    }
+
+    /// Returns the sessions that may have more of a held call: an answer carries no key but its session's.
+    pub fn sessions_of_held_calls(&self) -> BTreeSet<String> {
+        let is_read = |id: &String| {
+            self.followed.contains(id)
+                || self
+                    .starts
+                    .iter()
+                    .any(|it| it.dimension == Dimension::Session && it.value == *id)
+        };
+        let held = self
+            .calls()
+            .iter()
+            .filter(|it| it.reports.iter().any(Report::is_request));
+        held.map(|it| it.session.clone())
+            .filter(|id| !is_read(id))
+            .collect()
+    }
+
+    /// Adds an entry to the call that it continues, and not to the result's own entries.
+    pub fn complete_call(&mut self, entry: &LogEntry) {
+        let request = call::relations(entry)
+            .filter(|it| !it.by_scope)
+            .map(|it| it.approval_index);
+        let is_retry = request.is_some_and(|it| self.quantities.calls().attempt_of(it).is_some());
+        if is_retry || entry.event.is_none() || self.continues_known_call(entry) {
+            self.quantities.add(entry);
+            (self.calls, self.usage) = Default::default();
         }
     }
 

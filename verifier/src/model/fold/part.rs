@@ -204,6 +204,16 @@ pub struct Answer {
 }
 
 impl Part {
+    /// Returns its entry.
+    #[must_use]
+    pub fn index(&self) -> u64 {
+        match self {
+            Self::Report(it) => it.index,
+            Self::End(it) | Self::Seal(it) => it.index,
+            Self::Answer(it) => it.index,
+        }
+    }
+
     /// Returns the session and the part of an entry; `None` if it is no part of a call.
     #[must_use]
     pub fn of(entry: &LogEntry) -> Option<(String, Self)> {
