@@ -222,6 +222,8 @@ features! {
         TenantExceptions,
         /// Facts say that a purpose is not declared, and that records could not be counted.
         UnknownFacts,
+        /// Audit packs have layout 6, in which a call and its repeats are one row.
+        WholeCallTables,
     }
 }
 

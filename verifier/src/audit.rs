@@ -80,6 +80,8 @@ pub struct Audit {
     ledger: String,
     /// When the oldest log of the file began.
     founded_unix_ns: u64,
+    /// The highest that an entry of the file shows.
+    apply_version: u32,
     has_own_entry: bool,
     has_collector: bool,
     /// Whether the ledger knew products at the end of the period.

@@ -225,6 +225,11 @@ impl ReportContent {
         let calls = WholeCalls::from(self.summary.quantities.calls());
         let state = |call| State::of_call(call, self.newest_unix_ns);
         self.summary.calls = calls.iter().map(state).collect();
+        let models = calls
+            .iter()
+            .map(|it| it.model())
+            .filter(|it| !it.is_empty());
+        self.summary.models = models.map(str::to_owned).collect();
 
         for row in self.rows.iter_mut().chain(&mut self.stopped) {
             match calls.containing(row.index) {

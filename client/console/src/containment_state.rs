@@ -201,8 +201,9 @@ impl Loadable<ContainmentIndex> {
         tree: &[(usize, &str, &SessionNode)],
         none: &str,
     ) -> Markup {
+        let (shown, links) = at.pages("sessions", tree.len());
         let rows = html! {
-            @for (depth, id, run) in tree.iter().take(SESSIONS_SHOWN) {
+            @for (depth, id, run) in tree.get(shown).unwrap_or_default() {
                 tr data-key=(id) {
                     td {
                         @if *depth > 0 {
@@ -247,11 +248,7 @@ impl Loadable<ContainmentIndex> {
                 lineage.none(none),
                 rows,
             ))
-            @if tree.len() > SESSIONS_SHOWN {
-                p.muted {
-                    "The first " (SESSIONS_SHOWN) " of " (lineage.total(tree.len(), "session")) "."
-                }
-            }
+            (links)
         }
     }
 }

@@ -58,7 +58,15 @@ pub(crate) async fn file(at: &RequestContext) -> Result<(String, Vec<u8>)> {
     }
 
     let directory = private_directory()?;
-    let path = directory.path().join("evidence");
+    // A report names its pack, so that has the name of the pack's own download.
+    let pack = format!(
+        "{}-{}.audit.file",
+        at.tenant,
+        at.query.text("period").trim()
+    );
+    let path = directory
+        .path()
+        .join(pack.replace(|it: char| !(it.is_alphanumeric() || it == '.'), "-"));
     let operations = &at.console.operations;
     let connection = at.connection().clone();
 

@@ -186,7 +186,7 @@ pub(crate) fn state(state: State, words: impl std::fmt::Display) -> Markup {
 /// Lists how many calls have each state, each after a separator.
 pub(crate) fn states(counts: &StateCounts) -> Markup {
     html! {
-        @for (kind, words) in counts.phrases() { " · " (state(kind, words)) }
+        @for (kind, words) in counts.phrases() { " · " span.tight { (state(kind, words)) } }
     }
 }
 

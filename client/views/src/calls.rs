@@ -60,6 +60,42 @@ const START_ORDER: [Dimension; 6] = [
     Dimension::Agent,
 ];
 
+const CSV_COLUMNS: [&str; 22] = [
+    "time",
+    "person",
+    "issuer",
+    "agent",
+    "outline",
+    "tool",
+    "resources",
+    "amount",
+    "verdict",
+    "deciding_rules",
+    "outcome",
+    "session",
+    "index",
+    "outcome_index",
+    "committed",
+    "target",
+    "strictest_verdict",
+    "strictest_rules",
+    "approval",
+    "reports",
+    "records",
+    "paid",
+];
+
+/// The columns of an audit pack that follow those.
+const SHARED_COLUMNS: [&str; 7] = [
+    "state",
+    "server",
+    "model",
+    "asked_minor",
+    "asked_currency",
+    "paid_minor",
+    "paid_currency",
+];
+
 /// Two reporters see one call within this time.
 const SAME_CALL_WITHIN_NS: u64 = 60 * SECOND_NS;
 
@@ -278,7 +314,7 @@ pub fn late_notice(rows: &[CallRow]) -> Option<String> {
     ))
 }
 
-/// Writes calls as CSV, with the columns of an audit pack and the class of each at its target.
+/// Writes calls as CSV, with a heading. Semicolons separate the members of a list.
 pub fn csv(rows: &[CallRow]) -> String {
     let now_ns = now_ns();
     let line = |row: &CallRow| {
@@ -289,10 +325,41 @@ pub fn csv(rows: &[CallRow]) -> String {
             is_carried_over: false,
             now_ns,
         };
-        let target = row.target.unwrap_or_default().to_owned();
-        Some(csv_record(record.cells()?.into_iter().chain([target])))
+        let own = [
+            describe::time(row.happened_unix_ns.0),
+            row.person.clone(),
+            row.issuer.clone(),
+            row.agent.clone(),
+            row.outline.clone(),
+            row.tool.clone(),
+            row.resources.join("; "),
+            row.amount.clone(),
+            row.verdict.name().to_owned(),
+            row.deciding_rules.join("; "),
+            row.outcome.name().to_owned(),
+            row.session.clone(),
+            row.index.to_string(),
+            row.outcome_index
+                .map_or_else(String::new, |it| it.to_string()),
+            describe::time(row.committed_unix_ns.0),
+            row.target.unwrap_or("").to_owned(),
+            row.strictest_verdict.name().to_owned(),
+            row.strictest()
+                .map_or_else(String::new, |it| it.deciding_rules.join("; ")),
+            row.approval
+                .as_ref()
+                .map_or_else(String::new, |it| it.summary.clone()),
+            row.reports.len().to_string(),
+            row.records.to_string(),
+            row.paid.clone(),
+        ];
+        let named = CallRecord::COLUMNS.into_iter().zip(record.cells()?);
+        let shared = named
+            .filter(|(name, _)| SHARED_COLUMNS.contains(name))
+            .map(|(_, cell)| cell);
+        Some(csv_record(own.into_iter().chain(shared)))
     };
-    let heading = csv_record(CallRecord::COLUMNS.into_iter().chain(["target"]));
+    let heading = csv_record(CSV_COLUMNS.into_iter().chain(SHARED_COLUMNS));
     std::iter::once(heading)
         .chain(rows.iter().filter_map(line))
         .collect()

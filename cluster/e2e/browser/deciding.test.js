@@ -367,7 +367,7 @@ test("an approver reads the call, and answers with the keyboard alone", async ()
   await shows(
     page.getByRole("alert"),
     new RegExp(
-      `entry ${index} in session pay-1: called Dana. Committed as entry \\d+, proven`,
+      `call of entry ${index}, if it is repeated within 30 minutes: called Dana. Committed as entry \\d+, proven`,
     ),
   );
   assert.equal(

@@ -85,7 +85,12 @@ test("an empty ledger", async (parent) => {
     ["agent", "/agent?id=none", /Agent not found/],
     ["approvals", "/approvals", /No pending approvals/],
     ["rules", "/rules", /No active rules/],
-    ["cluster", "/cluster", /Access denied/, /cosigned \d+ s ago/],
+    [
+      "cluster",
+      "/cluster",
+      /need a role for all tenants/,
+      /cosigned \d+ s ago/,
+    ],
     ["search", "/search?q=run-42", /No matching id or name/],
     ["command", "/command", /Review file/],
     ["audit", "/audit", /Download audit pack/],
@@ -267,7 +272,7 @@ test("each everyday task takes at most three clicks from the overview", async ()
   await inspect(page, "full-calls");
   assert.match(
     await page.locator(".calls").innerText(),
-    /Dana\s+payments\s+refund.*denied\s+built-in\/contained\s+ran despite the block.*denied\s+foreign-read\s+none reported/s,
+    /Dana\s+payments\s+refund.*ran despite the block\s+built-in\/contained\s+ran.*denied\s+foreign-read\s+none reported/s,
   );
   const command = await page.locator(".command").innerText();
   assert.equal(
@@ -295,7 +300,7 @@ test("each everyday task takes at most three clicks from the overview", async ()
 test("each figure of the overview leads to exactly its calls", async () => {
   await page.show("/");
   const figures = await page
-    .locator(".tile[href^='/calls'], .numbers a[href^='/calls']")
+    .locator(".tile[href^='/calls'], .numbers a[href^='/calls?from']")
     .evaluateAll((all) =>
       all.map((it) => [
         it.getAttribute("href"),
@@ -437,7 +442,7 @@ test("an audit pack from the form verifies in the browser, and holds nothing of 
   );
   assert.match(
     await world.sh(`proofline-verify ${file} --policy policy.txt`),
-    /3 of \d+ actions, by the seed "tulip"/,
+    /3 of \d+ calls, by the seed "tulip"/,
   );
   const reader = await newPage(page.context().browser());
   await reader.goto(
@@ -607,9 +612,7 @@ test("an approval appears by itself and moves nothing else, as does the finding 
   const before = await places();
   await page.getByRole("searchbox").fill("half a word");
   const index = await world.transfer("booking-912", { isKept: false });
-  const row = panel(page, "Needs attention").locator(
-    `li:first-child[data-key="${index}"]`,
-  );
+  const row = panel(page, "Needs attention").locator(`li[data-key="${index}"]`);
   await row.waitFor();
   assert.deepEqual(await places(), before);
   assert.equal(await page.getByRole("searchbox").inputValue(), "half a word");

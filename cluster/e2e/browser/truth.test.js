@@ -138,7 +138,7 @@ const ofCsv = (csv) =>
     records(csv)
       .filter((it) => it.session === SESSION)
       .map((it) => ({
-        entry: it.entry,
+        entry: it.entry ?? it.index,
         state: it.state,
         paid: Number(it.paid_minor),
       })),

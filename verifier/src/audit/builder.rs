@@ -103,6 +103,13 @@ impl<'a> AuditBuilder<'a> {
             logs::split(&genesis.origin).0.clone_into(&mut audit.ledger);
             audit.founded_unix_ns = audit.proof.earliest(entry);
         }
+        audit.apply_version = audit
+            .apply_version
+            .max(match (&entry.body, action_of(entry)) {
+                (Body::Genesis(genesis), _) => genesis.apply_version,
+                (_, Some(Action::RaiseApplyVersion(raise))) => raise.to,
+                _ => 0,
+            });
         audit.has_own_entry |=
             tenant.as_ref() == Some(&audit.query.tenant_id) && kinds != [EntryKind::Read];
         if audit.scope.sample.is_some() {

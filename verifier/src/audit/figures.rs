@@ -128,9 +128,18 @@ impl Audit {
             .fold(0, u64::saturating_add);
 
         let repeats = self.later_attempts().len() as u64;
+        let start = self.proof.context.start.index;
+        let counted_retries = count(self.folded.calls.attempts(), |it| {
+            !self.has(Difference::WholeCalls)
+                && it.first >= Some(start)
+                && it.retried_request().is_some()
+        });
         let details = [
             format!("among {}", markup::count(self.events(), "event", "events")),
-            parts([(repeats, "repeats and retries are not counted")]),
+            parts([
+                (repeats, "more only continued a call"),
+                (counted_retries, "of them the retry of an approved call"),
+            ]),
         ];
         (
             counted.max(self.proof.actions).saturating_sub(repeats),

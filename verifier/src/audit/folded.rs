@@ -120,6 +120,7 @@ impl Audit {
 
     /// Fills in what depends on whole calls, once all entries are added.
     pub(super) fn resolve_folded(&mut self, lists: &ProvenLists) {
+        let later = self.later_attempts();
         let folded = std::mem::take(&mut self.folded);
         let start = self.proof.context.start.index;
 
@@ -141,7 +142,7 @@ impl Audit {
             }));
         self.add_runs_at_targets(&|first| folded.blocked(first), lists);
         self.count_runs_despite_block();
-        self.recount_folded(&folded);
+        self.recount_folded(&folded, &later);
 
         self.calls
             .refusals_mut()
@@ -162,7 +163,7 @@ impl Audit {
         self.folded = folded;
     }
 
-    fn recount_folded(&mut self, folded: &FoldedCalls) {
+    fn recount_folded(&mut self, folded: &FoldedCalls, later: &BTreeSet<u64>) {
         let ran = self.calls.ran.iter().filter_map(|ran| ran.call.as_ref());
         let ran: BTreeSet<_> = ran.map(|call| call.first_report).collect();
 
@@ -202,6 +203,9 @@ impl Audit {
                 && (call.fate != counted || call.class != activity.class || call.exceeds_purpose)
             {
                 self.agents.recount(&call, &self.grants);
+            }
+            if self.query.activity && later.contains(&call.at.index) {
+                self.agents.uncount(activity.agent, call.class);
             }
         }
     }

@@ -3,9 +3,11 @@
 //! A verifier rebuilds a file's tables in the layout of that file. Code whose result depends on the
 //! layout names a difference of this table, and never a number.
 
+use proofline_proto::feature::Feature;
+
 use super::Audit;
 
-/// The version of the tables that an export writes.
+/// The newest version of the tables.
 pub const AUDIT_LAYOUT: u32 = 6;
 
 /// Declares [`Difference`] from a table of layouts and what each changes.
@@ -73,8 +75,19 @@ differences! {
 }
 
 impl Audit {
-    /// Returns whether the file's layout has a difference. A draft, which has layout 0, has all.
+    /// Returns the layout of its tables. A draft, which has layout 0, gets the newest that every verifier
+    /// of its ledger's apply version reads.
+    #[must_use]
+    pub fn layout(&self) -> u32 {
+        match self.scope.layout {
+            0 if Feature::WholeCallTables.is_in(self.apply_version) => AUDIT_LAYOUT,
+            0 => Difference::CallFold.layout(),
+            layout => layout,
+        }
+    }
+
+    /// Returns whether its layout has a difference.
     pub(crate) fn has(&self, difference: Difference) -> bool {
-        self.scope.layout == 0 || self.scope.layout >= difference.layout()
+        self.layout() >= difference.layout()
     }
 }

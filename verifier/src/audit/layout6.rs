@@ -106,15 +106,15 @@ impl Audit {
     }
 
     /// Returns the first reports in the period that the ledger counts as calls, although they continue one.
+    /// Earlier layouts count them too, and have none.
     pub(super) fn later_attempts(&self) -> BTreeSet<u64> {
         let mut later = BTreeSet::new();
-        for call in self
-            .folded
-            .calls
-            .whole()
-            .iter()
-            .filter(|it| !it.is_self_test())
-        {
+        let calls = if self.has(Difference::WholeCalls) {
+            self.folded.calls.whole()
+        } else {
+            Vec::new()
+        };
+        for call in calls.iter().filter(|it| !it.is_self_test()) {
             let firsts = call.reports.iter().filter(|it| it.same_call_as.is_none());
             later.extend(
                 firsts

@@ -27,6 +27,7 @@ pub(super) struct Summary {
     pub(super) quantities: QuantityTally,
     events: u64,
     pub(super) calls: StateCounts,
+    pub(super) models: BTreeSet<String>,
     /// The other events that the ledger denied or held.
     pub(super) blocked_events: u64,
     /// The first and the last time, by the clocks of the collectors.
@@ -183,6 +184,11 @@ impl Summary {
                 )
             }));
             sentences.push(self.verdicts());
+            let models = Vec::from_iter(self.models.iter().map(|it| short(it, NAME_CHARACTERS)));
+            sentences.extend(
+                (!models.is_empty())
+                    .then(|| format!("The agents reported these models: {}.", models.join(", "))),
+            );
             sentences.push(self.contained());
         } else {
             sentences.push("The file contains no agent events.".to_owned());

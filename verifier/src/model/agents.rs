@@ -154,6 +154,13 @@ impl Agents {
         }
     }
 
+    /// Takes back the count of an attempt that only continues a call.
+    pub(crate) fn uncount(&mut self, agent: &str, class: ActivityClass) {
+        if let Some(count) = self.agent(agent).calls.get_mut(&class) {
+            *count = count.saturating_sub(1);
+        }
+    }
+
     /// Gives each agent the registration of its product, where that applies in place of its own.
     pub(crate) fn inherit_from_products(&mut self) {
         let registered: BTreeMap<_, _> = self

@@ -1,4 +1,5 @@
-//! A call as a record of CSV. `proofline log calls`, the console and audit packs all write this one.
+//! A call as a record of CSV. Audit packs write it, and `proofline log calls` takes its state and its
+//! amounts from it.
 //!
 //! Every byte of it is part of layout 6: docs/reference/audit-tables.md.
 
@@ -136,10 +137,6 @@ impl CallRecord<'_> {
             head.resources.join(", "),
             optional((!asked.is_empty()).then(|| format!("({asked})"))),
         ];
-        let tool = head
-            .tool
-            .strip_prefix(&format!("{}/", first.server))
-            .filter(|_| !first.server.is_empty());
         Some([
             first.index.to_string(),
             time(first.committed_unix_ns),
@@ -163,7 +160,7 @@ impl CallRecord<'_> {
             State::of_call(call, self.now_ns).to_string(),
             head.issuer.clone(),
             first.server.clone(),
-            tool.unwrap_or(&head.tool).to_owned(),
+            head.tool.clone(),
             call.model().to_owned(),
             head.with_results(call).join("; "),
             asked_minor,

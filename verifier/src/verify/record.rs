@@ -289,10 +289,15 @@ impl AuditFile<'_> {
         };
 
         let drawn = audit.sampled();
+        let unit = if audit.has(Difference::WholeCalls) {
+            "calls"
+        } else {
+            "actions"
+        };
         Some(Fact {
             name: "sample",
             value: format!(
-                "{drawn} of {} calls, by the seed {:?}; {fixed}",
+                "{drawn} of {} {unit}, by the seed {:?}; {fixed}",
                 grouped(population),
                 sample.seed
             ),

@@ -128,7 +128,7 @@ fn session_page_has_answer_first_proofs_last() {
         " on behalf of ",
         "search crm://customers/7; also reported by a gateway (entry 5)",
         "<span class=\"deny\">denied</span>",
-        "<span class=\"wait\">needs approval</span>",
+        "<span class=\"wait\">waiting</span>",
         "<h2>Findings by rule",
         "<svg",
         "<h2>Control mapping",

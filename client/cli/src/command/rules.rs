@@ -267,9 +267,15 @@ fn tables(set: &RuleSet, apply_version: u32) -> String {
     let rules = rules
         .into_iter()
         .map(|rule| row(&RuleSummary::new(rule, apply_version)));
-    let exceptions = exceptions
-        .into_iter()
-        .map(|it| [it.id.clone(), it.description.clone()]);
+    let expired = Vec::from_iter(set.expired_exceptions(proofline_views::clock::now_ns()));
+    let exceptions = exceptions.into_iter().map(|it| {
+        let mark = if expired.contains(&it.id.as_str()) {
+            "EXPIRED: "
+        } else {
+            ""
+        };
+        [it.id.clone(), format!("{mark}{}", it.description)]
+    });
 
     table(
         ["RULE", "WHEN IT MATCHES", "WHEN IT ERRS", "SEVERITY", "ASI"],

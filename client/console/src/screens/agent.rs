@@ -434,19 +434,6 @@ impl AgentScreen {
         let violated = BTreeSet::from_iter(violated.map(call::tool_name));
 
         let mut findings = Vec::new();
-        for (name, uses) in &access.tools {
-            if violated.contains(name.as_str()) {
-                findings.push((
-                    "tool",
-                    name,
-                    Some(uses),
-                    Tone::Bad,
-                    State::RanDespiteBlock.name(),
-                ));
-            } else if uses.ran() == 0 && uses.blocked > 0 {
-                findings.push(("tool", name, Some(uses), Tone::Open, "only tried"));
-            }
-        }
         for (kind, used, not_granted, not_used) in kinds {
             let unused = self.lineage.none("granted, not used");
             let granted = used.iter().filter(|(name, uses)| {
@@ -473,6 +460,19 @@ impl AgentScreen {
                     .map(|(name, uses)| (kind, name, Some(uses), Tone::Plain, "used and granted")),
             );
         }
+        for (name, uses) in &access.tools {
+            if violated.contains(name.as_str()) {
+                findings.push((
+                    "tool",
+                    name,
+                    Some(uses),
+                    Tone::Bad,
+                    State::RanDespiteBlock.name(),
+                ));
+            } else if uses.ran() == 0 && uses.blocked > 0 {
+                findings.push(("call of", name, Some(uses), Tone::Open, "only tried"));
+            }
+        }
         findings.extend(review.credentials_not_used.iter().map(|id| {
             (
                 "credential",
@@ -486,7 +486,7 @@ impl AgentScreen {
         let (shown, links) = at.pages("page", findings.len());
         let rows = html! {
             @for (kind, name, used, tone, finding) in findings.get(shown).unwrap_or_default() {
-                tr data-key={ (kind) (name) (finding) } {
+                tr data-key={ (kind) (name) } {
                     td {
                         span.muted { (kind) }
                         " " (text(name))

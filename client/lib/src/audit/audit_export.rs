@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 
 use proofline_proto::v1;
 use proofline_verifier::{
-    AUDIT_FORMAT, AUDIT_LAYOUT, Audit, LogEntry, Manifest, Policy, TreeSize, sample_positions,
-    verify_audit,
+    AUDIT_FORMAT, Audit, LogEntry, Manifest, Policy, TreeSize, sample_positions, verify_audit,
 };
 use prost::Message as _;
 use tonic::Streaming;
@@ -351,7 +350,7 @@ impl Client {
             .await?;
 
         let scope = v1::AuditScope {
-            layout: if audit.is_some() { AUDIT_LAYOUT } else { 0 },
+            layout: audit.map_or(0, Audit::layout),
             ..draft.scope.clone()
         };
         file.add("scope.binpb", &scope.encode_to_vec())?;

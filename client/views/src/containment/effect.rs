@@ -66,6 +66,9 @@ pub struct ContainmentEffect {
     /// The session of each covered report that was blocked, by tenant and entry.
     #[serde(skip)]
     blocked_reports: BTreeMap<String, BTreeMap<u64, String>>,
+    /// Their first reports.
+    #[serde(skip)]
+    blocked_attempts: BTreeSet<u64>,
     #[serde(skip)]
     cursor: u64,
 }
@@ -404,8 +407,15 @@ impl ContainmentEffect {
         self.verdicts.values().map(|count| count.0).sum::<u64>() - self.allowed.len() as u64
     }
 
+    /// Counts the attempts at a call that it denied.
+    pub fn blocked_attempts(&self) -> usize {
+        self.blocked_attempts.len()
+    }
+
     fn note_blocked(&mut self, entry: &LogEntry) {
         let is_blocked = call::intent(entry).is_some() && call::was_blocked(entry);
+        self.blocked_attempts
+            .extend(is_blocked.then(|| call::first_report(entry)));
         if let Some(place) = entry.session.as_ref().filter(|_| is_blocked) {
             let reports = self
                 .blocked_reports

@@ -56,3 +56,33 @@ fn only_the_fold_joins_outcomes_to_calls() {
     joins.retain(|name| !ALLOWED.iter().any(|it| name.starts_with(it)));
     assert!(joins.is_empty(), "use `model::fold::Calls` in {joins:#?}");
 }
+
+/// The code that shows calls to people.
+const SHOWING: [&str; 4] = [
+    "client/console/src/",
+    "client/cli/src/output/",
+    "verifier/src/html/",
+    "verifier/src/html.rs",
+];
+
+#[test]
+fn only_the_state_puts_a_verdict_into_words() {
+    let is_arm = |line: &str| {
+        line.split_once("=>").is_some_and(|(pattern, _)| {
+            pattern.contains("Verdict::") && !pattern.contains("Action::")
+        })
+    };
+    assert!(is_arm("Verdict::Deny => \"denied\","));
+
+    let mut showing = 0;
+    for path in sources() {
+        let name = path.strip_prefix(root()).unwrap().display().to_string();
+        if SHOWING.iter().any(|it| name.starts_with(it)) {
+            showing += 1;
+            let text = fs::read_to_string(&path).unwrap();
+            let arm = text.lines().find(|line| is_arm(line));
+            assert_eq!(arm, None, "use `model::State` in {name}");
+        }
+    }
+    assert!(showing > 0);
+}

@@ -216,7 +216,7 @@ fn violations(at: &RequestContext, effect: &ContainmentEffect) -> Markup {
             }
         }
         p.muted {
-            (html::count(effect.blocked(), "event")) " denied"
+            (html::count(effect.blocked_attempts(), "attempt")) " denied"
             @if !effect.rejected.is_empty() {
                 ", and " (effect.rejected.len()) " rejected after a seal"
             }

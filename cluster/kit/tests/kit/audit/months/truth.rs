@@ -249,7 +249,10 @@ impl Truth {
         ];
         let mut figures = BTreeMap::from(counts.map(|(name, count)| (name, count as u64)));
         figures.extend([
-            ("Actions", actions),
+            (
+                "Actions",
+                actions - (self.retries(month.start_ns) - self.retries(month.end_ns)),
+            ),
             ("Denied and held calls", denied + held),
             ("Findings", denied + held + approved.count() as u64),
         ]);
