@@ -8,8 +8,8 @@ import http.client
 import json
 import re
 import secrets
-import ssl
 import shutil
+import ssl
 import subprocess
 from contextlib import closing, suppress
 from pathlib import Path
