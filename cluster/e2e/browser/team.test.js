@@ -142,6 +142,12 @@ test("a lead follows the link, reads prompt and command, and approves; the agent
 
 test("a lead cannot approve their own agent's call", async () => {
   await phone.show(await ask("pay-2", "00u-omar"));
+  await shows(phone, "another responder must approve it");
+  const choice = phone.getByLabel("Approve this call");
+  assert.ok(await choice.isDisabled());
+
+  // The ledger refuses it, whatever the form offers.
+  await choice.evaluate((input) => (input.disabled = false));
   assert.match(await approve(phone), /not accepted/);
   assert.equal((await relay("ask/pay-2")).verdict, "require_approval");
 });
