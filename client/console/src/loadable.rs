@@ -97,7 +97,10 @@ impl RequestContext {
 
     pub(crate) fn error(&self, error: &anyhow::Error) -> PageError {
         // Somebody who has signed in can change neither the console's profile nor its certificate.
-        if self.reader.person.is_some() && error::kind(error) == ErrorKind::Denied {
+        let refusal = error::call_error(error).and_then(|it| it.refusal());
+        if self.reader.person.is_some()
+            && refusal.is_some_and(|it| it.reason == proofline_client::Reason::LacksRole)
+        {
             return PageError {
                 kind: ErrorKind::Denied,
                 text: "None of your groups has the role for this.".to_owned(),
