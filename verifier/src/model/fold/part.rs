@@ -429,7 +429,7 @@ impl Answer {
     }
 }
 
-/// A denial names no digest of its action, so this stands in for it.
+/// Identifies an action also in a denial, whose decision has no digest of it.
 fn action_key(agent: &str, intent: &v1::ActionIntent) -> Vec<u8> {
     let mut exact = intent.clone();
     if let Some(tool) = &mut exact.tool {
