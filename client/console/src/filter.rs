@@ -254,13 +254,17 @@ impl RequestContext {
                     .iter()
                     .map(|it| lineage::key(&self.tenant, *kind, it)),
             );
-            let counts = lineage::count(&keys, 0, self.connection()).await;
-            let Some(name) = values
-                .last()
-                .filter(|_| counts.is_ok_and(|all| all.iter().all(|it| it.entries == 0)))
-            else {
-                continue;
-            };
+            let Some(name) = values.last() else { continue };
+            match lineage::count(&keys, 0, self.connection()).await {
+                Ok(counts) if counts.iter().any(|it| it.entries > 0) => continue,
+                Ok(_) => {}
+                Err(_) => {
+                    notes.push(format!(
+                        "no node could say whether any entry names \"{name}\""
+                    ));
+                    continue;
+                }
+            }
 
             let (kind, part) = (*kind, name.clone());
             let similar = self

@@ -20,7 +20,10 @@ use proofline_verifier::{
     Checkpoint, CutResources, DEPTH_MAX, EntryKey, EntryKeys, LogEntry, LogSegment, VerifiedPage,
     describe::{QuantityTally, reported_loss},
     dimension_name,
-    model::{Currency, Totals},
+    model::{
+        Currency, Totals,
+        fold::{Calls, Report},
+    },
 };
 use prost::bytes::Bytes;
 use schemars::JsonSchema;
@@ -90,6 +93,46 @@ pub async fn each_entry(
         },
     );
     Ok(vec![result.await?])
+}
+
+/// Adds the sessions of the held calls that a query found: an answer carries no key but its session's.
+/// Returns whether all their answers are now known.
+pub async fn read_answers(
+    calls: &mut Calls,
+    query: &v1::LineageQuestion,
+    purpose: &str,
+    connection: &Connection,
+) -> Result<bool> {
+    let Some(start) = query.starts.first() else {
+        return Ok(true);
+    };
+    let has_end = query.to_unix_ns != 0 || query.to_index != 0;
+    let is_read = |id: &str| {
+        let mut starts = query.starts.iter();
+        !has_end && starts.any(|it| it.dimension() == Dimension::Session && it.value == id)
+    };
+
+    let held = calls
+        .attempts()
+        .filter(|it| it.reports.iter().any(Report::is_request));
+    let held = Vec::from_iter(held.filter(|it| !it.session.is_empty() && !is_read(&it.session)));
+    let first = held.iter().filter_map(|it| it.first).min();
+    let sessions = BTreeSet::from_iter(held.iter().map(|it| &it.session));
+    let keys = Vec::from_iter(
+        sessions
+            .iter()
+            .map(|id| key(&start.tenant_id, Dimension::Session, id)),
+    );
+
+    let window = Window {
+        from: first.map(WindowBound::Index),
+        to: None,
+        purpose: purpose.to_owned(),
+    };
+    let results = each_entry(&keys, &window, connection, |entry| calls.add(entry)).await?;
+    Ok(results
+        .iter()
+        .all(|it| it.completeness() == Completeness::Complete))
 }
 
 /// Returns the walk that follows a query through everything but stored data.

@@ -63,7 +63,9 @@ async function makeCalls() {
   const answer = (verb, { entry }) =>
     proofline(`approval ${verb} ${entry} --reason checked ${RITA}`);
 
-  await call("allowed", intent("get_booking", "plain"), true);
+  const plain = intent("get_booking", "plain");
+  plain.attribution.agent.model_name = "small-1";
+  await call("allowed", plain, true);
   await call("not asked", intent("lookup", "told", { unasked: true }), true);
 
   const repeated = await call("approved", transfer("repeated"));
@@ -203,7 +205,9 @@ test("each screen has the state of each call, also after a restart", async () =>
   await page.show(`/session?id=${SESSION}`);
   await inspect(page, "every-kind");
 
-  // A new index reads all entries at once.
+  // A new index reads all entries at once, from nodes that have restarted.
+  await world.sh(`proofline-cluster down --dir "$PWD"
+    proofline-cluster up --dir "$PWD"`);
   const again = await world.console("rita", "--index-dir", "other-index");
   await assertScreens(await again.open());
 });
@@ -218,11 +222,17 @@ test("commands and exports have the same states, and their payments add up", asy
     truth,
   );
 
-  const table = await proofline(`log query ${filter}`);
-  for (const { entry, state } of truth) {
-    assert.match(table, new RegExp(`^${entry} .* ${state}$`, "m"));
-    assert.equal((await world.json(`review action ${entry}`)).state, state);
+  // An answer lacks the key of the agent.
+  for (const start of [filter, "--agent truthful --tenant acme"]) {
+    const table = await proofline(`log query ${start}`);
+    const csv = ofCsv(await proofline(`log query ${start} --format csv`));
+    for (const { entry, state } of truth) {
+      assert.match(table, new RegExp(`^${entry} .* ${state}$`, "m"));
+      assert.equal(csv.find((it) => it.entry === entry).state, state);
+    }
   }
+  for (const { entry, state } of truth)
+    assert.equal((await world.json(`review action ${entry}`)).state, state);
 
   await page.show(`/calls?session=${SESSION}`);
   const button = page.getByRole("button", { name: "Download CSV" });
@@ -232,6 +242,7 @@ test("commands and exports have the same states, and their payments add up", asy
   await world.sh(`proofline evidence export ${filter} --out kinds.zip
     proofline-verify kinds.zip --policy policy.txt --report kinds.html`);
   assertCounts(world.read("kinds.html"), "the evidence report");
+  assert.match(world.read("kinds.html"), /reported these models: small-1\./);
 });
 
 test("packs have those rows, draw their sample from them, and add up across any edge", async () => {
@@ -320,12 +331,18 @@ test("an incident keeps its own containments, and a released session is not stop
 test("overlapping spans are in the order of their beginnings, and a guarded call counts once", async () => {
   const relay = `http://${world.read("relay/address").trim()}`;
   const token = world.read("relay/token").trim();
-  const asked = await fetch(`${relay}/v1/ask`, {
-    method: "POST",
-    headers: { authorization: `Bearer ${token}` },
-    body: '{"session": "talk", "tool": "third", "call_id": "c-third"}',
-  });
-  assert.equal((await asked.json()).go, true);
+  for (const [tool, call_id] of [
+    ["third", "c-third"],
+    ["fourth", "c-own"],
+    ["other", "c-second"],
+  ]) {
+    const asked = await fetch(`${relay}/v1/ask`, {
+      method: "POST",
+      headers: { authorization: `Bearer ${token}` },
+      body: JSON.stringify({ session: "talk", tool, call_id }),
+    });
+    assert.equal((await asked.json()).go, true);
+  }
 
   const exporter = new OTLPTraceExporter({
     url: `${relay}/otlp/${token}/v1/traces`,
@@ -359,6 +376,7 @@ test("overlapping spans are in the order of their beginnings, and a guarded call
   const slow = tool("first", -40);
   tool("second", -30).end(now - 29_000);
   tool("third", 0).end(now);
+  tool("fourth", 0).end(now);
   slow.end(now);
   run.end(now);
   await provider.shutdown();
@@ -373,6 +391,18 @@ test("overlapping spans are in the order of their beginnings, and a guarded call
     assert.match(await words(page.locator(".count")), /^1 call$/);
     assert.match(await words(page.locator(".calls tbody")), /allowed succ/);
   }
+
+  // The id of another tool's call links nothing, and neither does the tool alone.
+  assert.match(
+    await proofline("log calls --tool second --tenant acme"),
+    /not asked/,
+  );
+  assert.match(
+    await proofline("log calls --tool fourth --tenant acme"),
+    /at most 2 calls/,
+  );
+  await page.show("/calls?tool=fourth&verify=1");
+  await shows(page, "at most 2 calls");
 });
 
 test("no open page stays green while a majority is stopped", async () => {

@@ -128,6 +128,10 @@ impl Audit {
                 "Some calls are judged by their tool alone. From apply version 5 on, the ledger records which calls exceeded any limit of a purpose, paid above their authorization or did not run, and which blocked ones a target saw run",
             ),
             (
+                !self.missing_for_earlier_calls(self.lists()).is_empty(),
+                "The table of calls lacks some that began before the period and ended in it, so its sums may be too low",
+            ),
+            (
                 !self.has_whole_reaches(),
                 "The file lacks entries of what some contained subjects reached. Their rows say \"at least\"; `proofline incident scope` reads further",
             ),

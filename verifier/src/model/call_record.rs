@@ -127,10 +127,8 @@ impl CallRecord<'_> {
             minor if minor == 0 || self.is_carried_over => Default::default(),
             minor => [minor.to_string(), first.currency.clone()],
         };
-        let [paid_minor, paid_currency] = match Vec::from_iter(&totals.paid).as_slice() {
-            [(currency, minor)] => [minor.to_string(), optional(currency.as_ref())],
-            _ => Default::default(),
-        };
+        let paid_minor = Vec::from_iter(totals.paid.values().map(u64::to_string)).join("; ");
+        let paid_currency = Vec::from_iter(totals.paid.keys().map(|it| optional(*it))).join("; ");
 
         let action = [
             head.outline.clone(),

@@ -5,14 +5,18 @@ mod csv;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use proofline_ocsf::OcsfEntry;
-use proofline_proto::v1::Dimension;
+
 use proofline_verifier::AnswerEntry;
 use proofline_verifier::{
     LogEntry,
-    model::fold::{Calls, WholeCalls},
+    model::{
+        State,
+        fold::{Calls, WholeCalls},
+    },
 };
 use proofline_views::{
     self as views, Connection,
+    clock::now_ns,
     entry::DecodedEntry,
     lineage::{LineageLine, QueryResult},
 };
@@ -62,6 +66,13 @@ enum EntryFormat {
     Csv,
 }
 
+/// The rows that wait for the last entry, which may change the state of a call.
+#[derive(Default)]
+struct Rows {
+    table: Vec<(EntryRow, LogEntry)>,
+    csv: Vec<(Vec<String>, LogEntry)>,
+}
+
 pub(super) async fn run(
     arguments: LineageArguments,
     connection: &Connection,
@@ -89,11 +100,7 @@ pub(super) async fn run(
         (None, OutputFormat::Json) => EntryFormat::Json,
         (None, OutputFormat::Table) => EntryFormat::Text,
     };
-    if shown == EntryFormat::Csv {
-        print_text(&csv::heading())?;
-    }
-
-    let mut rows = Vec::new();
+    let mut rows = Rows::default();
     let mut calls = Calls::default();
     let mut findings = FindingCounts::default();
     let mut given = 0;
@@ -105,7 +112,7 @@ pub(super) async fn run(
                 .get(&log)
                 .expect("an entry comes after its checkpoint");
             let decoded = DecodedEntry::new(bytes)?;
-            if shown == EntryFormat::Text {
+            if matches!(shown, EntryFormat::Text | EntryFormat::Csv) {
                 calls.add(&found.entry);
             }
             if matches_filter(&filter, &decoded) {
@@ -123,17 +130,24 @@ pub(super) async fn run(
     })
     .await?;
 
-    rows.sort_by_key(|(row, _)| row.index);
-    if shown == EntryFormat::Text {
-        // An answer has the key of its session, and no other.
-        let mut starts = walk.question.iter().flat_map(|it| &it.starts);
-        let has_answers =
-            starts.all(|it| it.dimension() == Dimension::Session) && reach.to.is_none();
-        let calls = WholeCalls::from(&calls);
-        let calls = has_answers.then_some(&calls);
+    let question = walk.question.unwrap_or_default();
+    let has_answers =
+        views::lineage::read_answers(&mut calls, &question, &reach.purpose, connection).await?;
+    let calls = WholeCalls::from(&calls);
+    // Without every answer, a label says only what its entry shows.
+    let calls = has_answers.then_some(&calls);
+
+    if shown == EntryFormat::Csv {
+        print_text(&csv::heading())?;
+        for (cells, entry) in rows.csv {
+            let call = calls.and_then(|it| it.containing(entry.index.0));
+            print_text(&csv::line(cells, State::of_entry(&entry, call, now_ns())))?;
+        }
+    } else if shown == EntryFormat::Text {
+        rows.table.sort_by_key(|(row, _)| row.index);
+        let rows = rows.table.into_iter();
         print_text(&entry_table(
-            rows.into_iter()
-                .map(|(row, entry)| row.labelled(&entry, calls))
+            rows.map(|(row, entry)| row.labelled(&entry, calls))
                 .collect(),
         ))?;
         print_text(&findings.in_words(connection).await)?;
@@ -144,7 +158,6 @@ pub(super) async fn run(
         return Ok(output);
     }
 
-    let question = walk.question.unwrap_or_default();
     if let Some(start) = question.starts.first() {
         suggestion::warn_of_unknown_tenant(&start.tenant_id, connection).await;
     }
@@ -162,18 +175,20 @@ pub(super) fn matches_filter(filter: &FilterArguments, entry: &DecodedEntry) -> 
         && filter.happened_to.is_none_or(|to| happened < to)
 }
 
-/// Prints an entry, or keeps it for the table, whose columns are as wide as their contents.
+/// Prints an entry, or keeps its row.
 fn show(
     found: &AnswerEntry,
     decoded: &DecodedEntry,
     origin: &str,
     shown: EntryFormat,
-    rows: &mut Vec<(EntryRow, LogEntry)>,
+    rows: &mut Rows,
 ) -> Result<()> {
     match shown {
-        EntryFormat::Text => rows.push((decoded.into(), found.entry.clone())),
+        EntryFormat::Text => rows.table.push((decoded.into(), found.entry.clone())),
         EntryFormat::Json => print_json(decoded)?,
-        EntryFormat::Csv => print_text(&csv::line(found, decoded))?,
+        EntryFormat::Csv => rows
+            .csv
+            .push((csv::cells(found, decoded), found.entry.clone())),
         EntryFormat::Ocsf if found.entry.event.is_none() => (),
         EntryFormat::Ocsf => OcsfEntry {
             entry: &found.entry,

@@ -241,7 +241,7 @@ impl CallsScreen {
                     Vec::from_iter(missing.into_iter().chain([calls::UNPROVEN.to_owned()]));
                 (html! { "From one node" }, Some(problems.join("; ")))
             }
-            Some(_) if self.has_unknown_name => (badge(Tone::Open, "No entry has this name"), None),
+            Some(_) if self.has_unknown_name => (badge(Tone::Open, "Unknown name"), None),
             Some(it) if it.completeness() == Completeness::Complete => {
                 (badge(Tone::Proven, "Verified: complete by proof"), None)
             }

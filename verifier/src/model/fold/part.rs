@@ -108,6 +108,9 @@ pub struct Report {
     /// In a whole call: its session, if telemetry reported it in another than the call's.
     #[prost(string, tag = "27")]
     pub other_session: String,
+    /// The name of its tool.
+    #[prost(string, tag = "28")]
+    pub tool: String,
 }
 
 /// An outcome, or a target's report that a blocked call ran.
@@ -315,6 +318,7 @@ impl Report {
             matched_rules: call::deciding_rules(entry).map(str::to_owned).collect(),
             learns_of_refusal: false,
             other_session: String::new(),
+            tool: tool.map_or_else(String::new, |it| it.name.clone()),
         }
     }
 }

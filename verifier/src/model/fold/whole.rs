@@ -5,7 +5,7 @@
 //! | that is held | the call that still waits for the same action |
 //! | that uses an approval | the call that asked for it |
 //! | that is denied while a refusal holds | the call that was refused |
-//! | that telemetry reports in `CONVERSATION/AGENT` | the call with its id in `CONVERSATION` |
+//! | that telemetry reports in `CONVERSATION/AGENT` | the call with its id and its tool in `CONVERSATION` |
 //!
 //! Only the last continues a call that has run: each run is a call of its own.
 
@@ -65,8 +65,8 @@ struct Joiner<'a> {
     continued: BTreeMap<&'a AttemptKey, AttemptKey>,
     /// The newest request for each action of a session, with its call.
     requests: BTreeMap<(&'a str, &'a [u8]), (&'a Report, AttemptKey)>,
-    /// The newest attempt with each call id of a session, with its call.
-    call_ids: BTreeMap<(&'a str, &'a str), (u64, AttemptKey)>,
+    /// The newest attempt with each session, call id and tool, with its call.
+    call_ids: BTreeMap<[&'a str; 3], (u64, AttemptKey)>,
 }
 
 impl<'a> Joiner<'a> {
@@ -109,7 +109,7 @@ impl<'a> Joiner<'a> {
             }
             if !report.call_id.is_empty() {
                 self.call_ids.insert(
-                    (&attempt.session, &report.call_id),
+                    [&attempt.session, &report.call_id, &report.tool],
                     (report.attempt(), key.clone()),
                 );
             }
@@ -127,7 +127,7 @@ impl<'a> Joiner<'a> {
     fn guarded(&self, attempt: &Call, report: &Report) -> Option<(u64, AttemptKey)> {
         let session = report.guards_session(&attempt.session)?;
         self.call_ids
-            .get(&(session, report.call_id.as_str()))
+            .get(&[session, &report.call_id, &report.tool])
             .cloned()
     }
 

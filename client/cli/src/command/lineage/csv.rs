@@ -25,7 +25,8 @@ pub(super) fn heading() -> String {
     format!("{}\r\n", COLUMNS.join(","))
 }
 
-pub(super) fn line(found: &AnswerEntry, described: &DecodedEntry) -> String {
+/// Returns all cells but the state, which later entries may decide.
+pub(super) fn cells(found: &AnswerEntry, described: &DecodedEntry) -> Vec<String> {
     let [index, time, kind, what, actor, decision] = described.row();
     let session = described.session_id().unwrap_or_default().to_owned();
     let person = described.attribution().and_then(|it| it.initiator.as_ref());
@@ -36,7 +37,7 @@ pub(super) fn line(found: &AnswerEntry, described: &DecodedEntry) -> String {
         .collect();
     let call = CallRow::of(&found.entry);
 
-    csv_record([
+    vec![
         index,
         time,
         kind,
@@ -49,6 +50,10 @@ pub(super) fn line(found: &AnswerEntry, described: &DecodedEntry) -> String {
         person.map_or_else(String::new, |it| it.key()),
         resources.join("; "),
         call.map_or_else(String::new, |it| it.amount),
-        State::of_entry(&found.entry, None, 0).map_or_else(String::new, |it| it.to_string()),
-    ])
+    ]
+}
+
+pub(super) fn line(mut cells: Vec<String>, state: Option<State>) -> String {
+    cells.push(state.map_or_else(String::new, |it| it.to_string()));
+    csv_record(cells)
 }
