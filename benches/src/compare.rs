@@ -73,7 +73,7 @@ type Turn = Vec<(Load, Row)>;
 #[derive(Debug, Args)]
 pub(crate) struct Comparison {
     /// Also measure the programs in this directory, under their newest apply version; repeatable
-    #[arg(long, alias = "build-v1", value_name = "DIR")]
+    #[arg(long, value_name = "DIR")]
     build: Vec<PathBuf>,
     /// What to measure. Other systems take only the first three
     #[arg(long, value_delimiter = ',', default_value = "serial,single,batches")]

@@ -342,7 +342,7 @@ impl Demo {
 
         let radius = self
             .admin
-            .run(&["blast-radius", SESSION, "--tenant", TENANT])
+            .run(&["session", "blast-radius", SESSION, "--tenant", TENANT])
             .await?;
         let found = |kind: &str| -> BTreeSet<String> {
             let values = radius

@@ -15,11 +15,9 @@ mod sample;
 use std::{io::IsTerminal as _, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
-use clap::{CommandFactory as _, Parser, Subcommand, error::ErrorKind};
+use clap::{Parser, Subcommand};
 use proofline_backup as _;
-use proofline_client::{Client, Profile, RetryPolicy};
 use proofline_cluster::Tls;
-use proofline_joining::CaCommand;
 use proofline_ledger::limits::APPLY_VERSION;
 use proofline_workspace_hack as _;
 use tokio::signal::unix::{SignalKind, signal};
@@ -102,15 +100,6 @@ Example:
         #[arg(long)]
         remove: bool,
     },
-    /// The old name of `proofline ca`
-    #[command(hide = true, arg_required_else_help = true)]
-    Certificates {
-        /// Profile for `renew`
-        #[arg(long, global = true, env = "PROOFLINE_PROFILE", value_name = "FILE")]
-        profile: Option<PathBuf>,
-        #[command(subcommand)]
-        command: CaCommand,
-    },
     /// Show the status of each node; exit code 7 if any is unhealthy
     Status {
         /// Directory of the cluster
@@ -177,22 +166,6 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Demo { keep, .. } => demo::run(keep).await?,
         Command::Sample { dir, seed } => sample::write(&dir, seed)?,
         Command::Down { dir, remove } => lifecycle::down(&directory(dir), remove)?,
-        Command::Certificates { profile, command } => {
-            let connect = || {
-                let missing = || {
-                    Cli::command().error(
-                        ErrorKind::MissingRequiredArgument,
-                        "give --profile FILE, or set PROOFLINE_PROFILE",
-                    )
-                };
-                let path = profile.unwrap_or_else(|| missing().exit());
-                Ok(Client::connect(
-                    &Profile::load(&path)?,
-                    RetryPolicy::default(),
-                )?)
-            };
-            command.run(connect, |step| print_line!("{step}")).await?;
-        }
         Command::Status { dir } => return lifecycle::status(&directory(dir)).await,
     }
 

@@ -18,7 +18,6 @@ mod model;
 mod offline;
 mod prepare;
 mod reads;
-mod renamed;
 mod rules;
 pub mod signed;
 mod state;
@@ -74,7 +73,6 @@ pub use reads::outlets::{OutletAt, QueuedMessage};
 pub use reads::payloads::{CommittedPayload, Retention, RetentionStatus, WrongPayload};
 pub use reads::session_proof::{SessionAt, session_at, session_entries, session_path};
 pub use reads::{listing, outlets, payloads};
-pub use renamed::*;
 pub use rules::{
     Consequence, ENGINE, ImpossibleLiteral, Mode, Rule, RuleFault, RuleProblem, RuleSet,
 };

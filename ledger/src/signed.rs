@@ -267,8 +267,6 @@ pub fn is_cosigned_by(checkpoint: &[u8], node: &v1::NodeKey) -> bool {
 }
 
 // The name in earlier releases.
-#[doc(hidden)]
-pub use self::SignatureCheck as Signed;
 
 #[cfg(test)]
 mod tests {

@@ -23,7 +23,7 @@ use crate::rules::RuleSet;
 use crate::state::intent_cache::IntentCache;
 use crate::state::log::Log;
 use crate::state::session::SessionCache;
-use crate::storage::store::{ChangeRef, Changes};
+use crate::storage::store::ChangeRef;
 use crate::storage::writes::{RowCache, WriteSet};
 
 /// Entries hashed per batch. Sixteen hashes run in parallel, and those of session roots come from
@@ -110,11 +110,6 @@ impl Ledger {
             .as_mut()
             .map(std::mem::take)
             .unwrap_or_default()
-    }
-
-    /// Frees committed changes. [`Self::apply_in_place`] avoids allocating them.
-    pub fn recycle(&mut self, changes: Changes) {
-        drop(changes);
     }
 
     /// Returns what the last apply wrote, by table and key. No key occurs twice.

@@ -5,7 +5,6 @@
 
 pub mod check_quorum;
 pub mod clock_guard;
-pub mod elections;
 pub(crate) mod handover;
 pub mod inbox;
 pub mod leadership;

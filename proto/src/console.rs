@@ -7,26 +7,6 @@ pub const PORT: u16 = 7470;
 /// The gRPC metadata key of a [`NamedReader`](crate::v1::NamedReader).
 pub const READER: &str = "proofline-reader-bin";
 
-/// Returns the link to the incident page of an event or a containment, in the personal console.
-#[must_use]
-pub fn incident_link(origin: &str, tenant: &str, entry: u64) -> String {
-    ConsoleLinks {
-        console_url: "",
-        origin,
-    }
-    .incident(tenant, entry)
-}
-
-/// Returns the link to the page that approves or denies an intent, in the personal console.
-#[must_use]
-pub fn approval_link(origin: &str, tenant: &str, entry: u64) -> String {
-    ConsoleLinks {
-        console_url: "",
-        origin,
-    }
-    .approval(tenant, entry)
-}
-
 /// Builds the links to the entries of one ledger.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsoleLinks<'a> {

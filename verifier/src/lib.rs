@@ -7,7 +7,7 @@
 //!
 //! [`verify`] recognises and checks a file. Its [`Report`] lists each check by name, the two
 //! verdicts [`Integrity`] and [`Completeness`], and what is not proven. For one format:
-//! [`verify_tlog_proof`], [`verify_session_proof`], [`verify_session_evidence`].
+//! [`verify_tlog_proof`].
 //! [`verify_cose_receipt`] takes the entry beside the file.
 //!
 //! [`HtmlReport`] renders an HTML report. [`verify_evidence`] streams pages as they are verified.
@@ -24,7 +24,6 @@ mod json;
 mod layout1;
 mod markup;
 pub mod model;
-mod renamed;
 mod report;
 mod reports;
 mod rfc3339;
@@ -70,13 +69,11 @@ pub use proofline_proofs::{
     verify_statement,
 };
 pub use proofline_proto::terminal::{escape, escape_json};
-pub use renamed::*;
 pub use report::{Fact, Report};
 pub use reports::{FileReport, FileReports};
 pub use rfc3339::of_nanoseconds as rfc3339_of_nanoseconds;
 pub use verify::{
-    entry_span, verify, verify_audit, verify_cose_receipt, verify_evidence,
-    verify_session_evidence, verify_session_proof, verify_tlog_proof,
+    entry_span, verify, verify_audit, verify_cose_receipt, verify_evidence, verify_tlog_proof,
 };
 
 #[doc(hidden)]

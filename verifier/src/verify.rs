@@ -9,8 +9,8 @@ mod record;
 use proofline_proofs::{
     Attestation, Attestations, BundleContents, Checked, Completeness, EventRun, EvidenceKind,
     HeldCheckpoint, LineageQuery, LogEntry, Moment, Policy, ProvenEntry, ProvenRows, ProvenSession,
-    VerifiedPage, check_bundle_with_walk, check_cose_receipt, check_inherited_rows,
-    check_session_evidence, check_session_proof, check_tlog_proof, check_unrecognised,
+    VerifiedPage, check_bundle, check_cose_receipt, check_inherited_rows, check_session_evidence,
+    check_session_proof, check_tlog_proof, check_unrecognised,
     internal::{DatedProof, ProvenDates},
     recognise,
 };
@@ -95,30 +95,6 @@ pub fn entry_span(file: &[u8], policy: &Policy) -> Option<std::ops::RangeInclusi
 pub fn verify_tlog_proof(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
     of_entry(
         check_tlog_proof(file, policy, held),
-        Trust::of(policy),
-        &mut |_| (),
-    )
-}
-
-/// Verifies a `.session-proof` file.
-#[must_use]
-pub fn verify_session_proof(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
-    of_entry(
-        check_session_proof(file, policy, held),
-        Trust::of(policy),
-        &mut |_| (),
-    )
-}
-
-/// Verifies a `.session-evidence` file.
-#[must_use]
-pub fn verify_session_evidence(
-    file: &[u8],
-    policy: &Policy,
-    held: Option<&HeldCheckpoint>,
-) -> Report {
-    of_session(
-        check_session_evidence(file, policy, held),
         Trust::of(policy),
         &mut |_| (),
     )
@@ -242,7 +218,7 @@ fn verify_bundle(
 ) -> (Report, Contents) {
     let policy = trust.for_checks();
     let mut tally = AnswerTally::default();
-    let (checklist, bundle) = check_bundle_with_walk(file, policy, held, &mut |page| {
+    let (checklist, bundle) = check_bundle(file, policy, held, &mut |page| {
         tally.add(page);
         on_page(page);
     });

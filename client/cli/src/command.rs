@@ -14,7 +14,6 @@ mod event;
 mod evidence;
 mod findings;
 mod incident;
-mod legacy;
 mod lineage;
 mod log;
 mod older_clients;
@@ -134,22 +133,21 @@ pub(crate) enum Command {
 }
 
 impl Arguments {
-    /// Parses a command line, which may use the old names of commands. `program` is
-    /// [`Self::command`], with its version.
+    /// Parses a command line. `program` is [`Self::command`], with its version.
     pub(crate) fn from_line(
         program: clap::Command,
         line: impl IntoIterator<Item = impl Into<OsString>>,
     ) -> Result<Self, clap::Error> {
-        let matches = legacy::try_get_matches(program, line.into_iter().map(Into::into).collect())?;
+        let matches = program.try_get_matches_from(line.into_iter().map(Into::into))?;
 
         crate::arguments::empty_window::check(&matches)?;
         Self::from_arg_matches(&matches)
     }
 }
 
-/// Returns all commands, including their hidden old names.
+/// Returns all commands.
 pub(crate) fn program() -> clap::Command {
-    legacy::with_old_names(Arguments::command())
+    Arguments::command()
 }
 
 /// Runs a command.

@@ -130,7 +130,7 @@ mod tests {
             tips(&error, &line[1..]),
             ["give --collector, or set PROOFLINE_COLLECTOR"]
         );
-        let line = words("proofline entry");
+        let line = words("proofline log show");
         assert!(
             tips(
                 &command::program().try_get_matches_from(&line).unwrap_err(),
@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn error_fits_on_one_line() {
         let error = command::program()
-            .try_get_matches_from(words("proofline entry"))
+            .try_get_matches_from(words("proofline log show"))
             .unwrap_err()
             .to_string();
         assert_eq!(
@@ -151,7 +151,7 @@ mod tests {
             "the following required arguments were not provided: <INDEX>"
         );
         let error = command::program()
-            .try_get_matches_from(words("proofline keys"))
+            .try_get_matches_from(words("proofline access keys"))
             .unwrap_err()
             .to_string();
         assert_eq!(in_one_line(&error), "a subcommand is missing");

@@ -227,9 +227,7 @@ impl HookStatus {
     pub(crate) fn of(answer: Value) -> Result<Self, StatusError> {
         match answer.get("error").and_then(Value::as_str) {
             Some("unknown_caller") => Err(StatusError::UnknownCaller),
-            Some("not_found") => Err(StatusError::Other(anyhow!(
-                "the relay is older than release 0.3.0: upgrade it"
-            ))),
+
             Some(_) => Err(StatusError::Other(refusal(&answer))),
             None => serde_json::from_value(answer)
                 .context("the server is not a relay")

@@ -13,7 +13,7 @@ use proofline_proto::v1;
 use self::key_list::LedgerKeys;
 pub use self::key_list::lacking_keys;
 use crate::{
-    keys::{KeyError, KeyReport, TenantKeys},
+    keys::{KeyError, TenantKeys},
     recent::Recent,
     spellings::Spellings,
 };
@@ -77,14 +77,6 @@ impl TenantFilter {
             .digest_keys
             .entry(tenant.to_owned())
             .or_insert(key))
-    }
-
-    /// Describes a tenant's key files. Creates nothing.
-    ///
-    /// # Errors
-    /// [`KeyError`] if a file exists and cannot be read.
-    pub fn key_report(&self, tenant: &str) -> Result<KeyReport, KeyError> {
-        self.keys.report(tenant)
     }
 
     /// Returns the subject that the filter gives to an address. A subject that needs no filtering

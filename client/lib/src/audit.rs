@@ -38,9 +38,8 @@ pub use node_policy::{PolicyDerivationError, PolicyOverTime};
 pub use proof_export::{ExportError, Receipt, SessionName, SessionView};
 pub use review::{
     AccessReview, Authority, ChainLink, CollectorNumbering, Coverage, EpochNumbering, Explanation,
-    HeldCredential, IntentMatch, LinkName, NotAnAction, PurposeDeclared, ReportedAccess,
-    ReportedAccesses, SILENCE_MAX_NS, Usage, agent_entries, authority_of, coverage_of, explain,
-    numbering_of, propose_purpose, review_access,
+    HeldCredential, LinkName, NotAnAction, PurposeDeclared, SILENCE_MAX_NS, Usage, agent_entries,
+    authority_of, coverage_of, explain, numbering_of, propose_purpose, review_access,
 };
 pub use tile_archive::{ArchiveFinding, ArchiveReport, TileArchive, TileArchiveError};
 pub use verified_append::{VerifiedAppend, VerifiedAppendError};

@@ -23,8 +23,8 @@
 //!   [`Client::export_evidence`] writes it to a file. [`Client::export_audit`] builds an audit
 //!   pack.
 //! - To verify: [`HeldCheckpoints::compare`], [`EntryReader`], [`Client::session_evidence`],
-//!   [`Client::tlog_proof`]. [`Client::registered_policy`] derives the current trust policy, and
-//!   [`Client::policy_over_time`] one that includes former nodes.
+//!   [`Client::tlog_proof`]. [`Client::policy_over_time`] derives a trust policy that includes
+//!   former nodes.
 //! - To renew certificates: a client does so automatically, see [`Client::renew_certificate`].
 //!   [`Client::publish_certificates`] uploads renewed ones to the nodes.
 //! - After a log has ended: [`Client::learn_logs`] returns the origin to sign for, and
@@ -48,7 +48,6 @@ mod error_kind;
 mod files;
 pub mod ingest;
 pub mod privacy;
-mod renamed;
 pub mod tokens;
 
 #[doc(inline)]
@@ -60,7 +59,6 @@ pub use proofline_proto::{
 pub use error_kind::{ErrorKind, OperationError, is_later_release};
 #[doc(inline)]
 pub use proofline_proto::durable::{IfExists, write_file};
-pub use renamed::*;
 
 // Every item is also available at the root.
 pub use self::{admin::*, audit::*, connection::*, ingest::*, privacy::*, tokens::*};

@@ -174,8 +174,7 @@ impl Privacy {
 }
 
 impl Client {
-    /// Returns what a session is bound to. Nodes before release 0.3.0 cannot say, so there every
-    /// session counts as new.
+    /// Returns what a session is bound to.
     ///
     /// # Errors
     /// [`CallError`].
@@ -194,8 +193,5 @@ impl Client {
 }
 
 fn is_without_binding(code: Code) -> bool {
-    matches!(
-        code,
-        Code::Unimplemented | Code::PermissionDenied | Code::InvalidArgument
-    )
+    matches!(code, Code::PermissionDenied | Code::InvalidArgument)
 }

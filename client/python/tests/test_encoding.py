@@ -328,26 +328,6 @@ def test_value_changed_during_wait_does_not_run(relay, monkeypatch):
     assert list(relay.outcomes.values()) == [{"status": "cancelled"}]
 
 
-def test_older_relay_gets_digest_in_arguments(relay, monkeypatch):
-    take, lock = relay._take, threading.Lock()
-
-    def refuse_unknown(path, body):
-        for name in body.keys() & {"arguments_digest", "arguments_incomplete"}:
-            return 400, {
-                "go": False,
-                "error": "invalid",
-                "message": f"unknown field `{name}`, expected one of `id`",
-            }
-        return take(path, body)
-
-    monkeypatch.setattr(relay, "_take", refuse_unknown)
-    for value in (Secretive(1), Secretive(1), Secretive(2), lock, lock):
-        relay.client().ask("read", {"order": value}, session="run-1")
-
-    sent = [question["arguments"] for question in relay.questions]
-    assert [sent.index(arguments) for arguments in sent] == [0, 0, 2, 3, 4]
-
-
 def pay(amount, to="customer-7", *more, **options):
     return amount
 

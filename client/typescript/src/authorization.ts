@@ -29,8 +29,6 @@ import {
  * How long the relay may take for the verdict on a call that was just approved.
  */
 const POLL_TIMEOUT_S = 10;
-/** How a relay before release 0.4 refuses the members that it does not know. */
-const UNKNOWN_MEMBER = /unknown field `arguments_(digest|incomplete)`/;
 
 export interface Request {
   readonly id: string;
@@ -84,14 +82,10 @@ export class Authorization {
   async #run(): Promise<Answer> {
     const { id, context, encoding, timeout_s } = this.request;
     const encoded = new EncodedArguments(this.request.arguments, encoding);
-    let body = this.#body(encoded, encoded.members());
+    const body = this.#body(encoded, encoded.members());
 
     const deadline = deadlineIn(timeout_s);
-    let response = await this.#retry(() => this.#post(body), deadline);
-    if (response.error === "invalid" && UNKNOWN_MEMBER.test(response.message)) {
-      body = this.#body(encoded, { arguments: encoded.forOlderRelay() });
-      response = await this.#retry(() => this.#post(body), deadline);
-    }
+    const response = await this.#retry(() => this.#post(body), deadline);
 
     const first = answerOf(id, response.body);
     if (hasVerdict(first))

@@ -159,17 +159,6 @@ export class EncodedArguments {
     };
   }
 
-  /**
-   * Returns arguments that hold their own digest. Incomplete ones get one that
-   * no other call has.
-   */
-  forOlderRelay(): object {
-    const named = isRecord(this.#rendered)
-      ? this.#rendered
-      : { [FIRST]: this.#rendered };
-    return { ...named, $digest: this.#digest ?? randomUUID() };
-  }
-
   /** Returns the parameters that have another value in `later`. */
   changedIn(later: EncodedArguments): string[] {
     const missingIn = (

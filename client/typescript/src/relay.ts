@@ -55,7 +55,7 @@ export interface AskOptions extends ContextOptions, EncodingOptions {
   readonly call_id?: string | undefined;
   /**
    * What the agent was asked. Default: that of the enclosing `session` or
-   * `withPrompt`. A relay of release 0.2 refuses a call that has one.
+   * `withPrompt`.
    */
   readonly prompt?: string | undefined;
   /** How long to wait for an approval, also through a restart of the relay. */

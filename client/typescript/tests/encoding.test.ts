@@ -300,38 +300,6 @@ test("a call does not run if an argument changes during the wait", async () => {
   assert.deepEqual([...relay.outcomes.values()], [{ status: "cancelled" }]);
 });
 
-test("an older relay gets the digest among the arguments", async (context) => {
-  const sent: string[] = [];
-  const older = createServer((request, response) => {
-    void (json(request) as Promise<Record<string, unknown>>).then((body) => {
-      const unknown = Object.keys(body).find((name) =>
-        name.startsWith("arguments_"),
-      );
-      if (unknown === undefined) sent.push(JSON.stringify(body["arguments"]));
-      response.end(
-        JSON.stringify(
-          unknown === undefined
-            ? { go: true }
-            : { error: "invalid", message: `unknown field \`${unknown}\`` },
-        ),
-      );
-    });
-  });
-  await once(older.listen(0, "127.0.0.1"), "listening");
-  context.after(() => older.close());
-
-  const client = new Relay(
-    `http://127.0.0.1:${String((older.address() as AddressInfo).port)}`,
-  );
-  for (const order of [1n, 1n, "1", new Secretive(), new Secretive()])
-    await client.ask("read", { order }, { session: "run-1" });
-
-  assert.deepEqual(
-    sent.map((given) => sent.indexOf(given)),
-    [0, 0, 2, 3, 4],
-  );
-});
-
 test("a member with the name of a position is bound", () => {
   assert.notEqual(
     onTheWire(encode({ $1: 10 }, 1)),

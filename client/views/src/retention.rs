@@ -5,7 +5,6 @@ mod release;
 mod waiting;
 
 use anyhow::{Context as _, Result, bail};
-use proofline_client::{CallError, Reason};
 use proofline_proto::{
     content::{RELAY_COPY_S, RELAY_TELEMETRY_COPY_S},
     feature::Feature,
@@ -138,7 +137,7 @@ pub async fn erasure(
     request: v1::GetErasureRequest,
     connection: &Connection,
 ) -> Result<WithBasis<Erasure>> {
-    let response = Proto(get_erasure(request, connection).await?);
+    let response = Proto(connection.client.erasure(request).await?);
     let deadline = |seconds| {
         (response.erased_by != 0)
             .then(|| RelayDeadline::after(response.erased_unix_ns, seconds, now_ns()))
@@ -161,14 +160,13 @@ pub async fn erasure_command(
     request: v1::GetErasureRequest,
     connection: &Connection,
 ) -> Result<WithBasis<v1::ErasePayloads>> {
-    let response = get_erasure(
-        v1::GetErasureRequest {
+    let response = connection
+        .client
+        .erasure(v1::GetErasureRequest {
             with_command: true,
             ..request.clone()
-        },
-        connection,
-    )
-    .await?;
+        })
+        .await?;
     let command = response.command.context("the node returned no command")?;
 
     let has_session =
@@ -180,28 +178,6 @@ pub async fn erasure_command(
         bail!("the node returned a command that erases something else");
     }
     Ok(connection.reported(command))
-}
-
-async fn get_erasure(
-    request: v1::GetErasureRequest,
-    connection: &Connection,
-) -> Result<v1::GetErasureResponse> {
-    let names_payloads = request.entry_index != 0 || !request.session_id.is_empty();
-    match connection.client.erasure(request).await {
-        // Earlier releases see a request without a subject.
-        Err(CallError::Refused(refusal))
-            if names_payloads
-                && refusal.reason == Reason::Malformed
-                && refusal.message.ends_with("no subject") =>
-        {
-            bail!(
-                "erasing a session or an entry needs nodes of release 0.3.0 or later, and {} runs \
-                 an earlier one",
-                connection.node()
-            )
-        }
-        other => Ok(other?),
-    }
 }
 
 #[cfg(test)]

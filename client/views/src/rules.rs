@@ -42,7 +42,6 @@ pub struct ActivatedRules {
     pub activations: Vec<Activation>,
     /// The files of the tool maps that were activated with the rules, in order.
     pub tool_map_files: Vec<ToolMapFile>,
-    /// 0 from nodes before release 0.3.0.
     #[serde(skip)]
     pub apply_version: u32,
 }
@@ -73,18 +72,11 @@ pub struct Activation {
 
 /// Returns the apply version in force, as one node reports it. Any role may ask.
 pub async fn apply_version(connection: &Connection) -> Result<u32> {
-    match connection.client.send(&v1::GetOwnRolesRequest {}).await {
-        Ok(own) => Ok(own.apply_version),
-        // Nodes of the first release.
-        Err(error)
-            if error
-                .refusal()
-                .is_some_and(|refusal| refusal.code == tonic::Code::Unimplemented) =>
-        {
-            Ok(1)
-        }
-        Err(error) => Err(error.into()),
-    }
+    Ok(connection
+        .client
+        .send(&v1::GetOwnRolesRequest {})
+        .await?
+        .apply_version)
 }
 
 /// Fetches the set that an entry activated, or the one in force.

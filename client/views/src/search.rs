@@ -1,7 +1,6 @@
 //! Searches prompts, arguments and results by their content, on one node. The result has no proof.
 
 use anyhow::{Result, anyhow, bail};
-use proofline_client::CallError;
 use proofline_proto::{
     content::{self, ContentKind},
     v1::{self, SearchEnd},
@@ -146,15 +145,7 @@ pub async fn search(
         purpose,
     };
 
-    let mut stream = match connection.client.send(&request).await {
-        Err(CallError::Refused(refusal)) if refusal.code == tonic::Code::Unimplemented => {
-            bail!(
-                "searching needs nodes of release 0.3.0 or later, and {} runs an earlier one",
-                connection.node()
-            )
-        }
-        other => other?,
-    };
+    let mut stream = connection.client.send(&request).await?;
 
     let node = connection.node().to_owned();
     let mut matches = Vec::new();

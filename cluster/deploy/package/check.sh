@@ -35,7 +35,7 @@ tar --extract --file "${tarballs[-1]}" --directory "$work/tarball" --strip-compo
 PATH="$work/tarball/bin:/usr/bin:/bin" "$here/first-run.sh"
 
 dpkg-deb --fsys-tarfile "${debs[-1]}" | tar --extract --directory "$work" ./usr/lib/systemd ./usr/share/doc/proofline/verifier/src/control/{frameworks,table}.tsv \
-  ./usr/share/proofline/schemas/proofline.error.v1.json ./usr/share/doc/proofline/{LICENSE,docs/RUNBOOK.md}
+  ./usr/share/proofline/schemas/proofline.error.v1.json ./usr/share/doc/proofline/{LICENSE,docs/operating/runbook.md}
 units=("$work"/usr/lib/systemd/*/*)
 for service in "$work"/usr/lib/systemd/*/*.service; do
   grep --quiet --line-regexp LimitCORE=0 "$service" || { echo "package: ${service##*/} lacks LimitCORE=0" >&2; exit 1; }

@@ -21,7 +21,7 @@ before(async () => {
 after(() => world.stop());
 
 const contained = async () =>
-  (await world.json("containment list --tenant acme")).containments.map(
+  (await world.json("contain list --tenant acme")).containments.map(
     (it) => it.targets[0].id,
   );
 
@@ -299,7 +299,7 @@ test("a release is a file that a second person reads, signs and submits", async 
   const file = await download(page, () =>
     page.getByRole("link", { name: "Download file" }).click(),
   );
-  assert.deepEqual((await world.json(`command show ${file}`)).signed_by, [
+  assert.deepEqual((await world.json(`access command show ${file}`)).signed_by, [
     "rita",
   ]);
   assert.ok((await contained()).includes("night"));

@@ -93,7 +93,7 @@ test("an agent's page has its results' resources, and what it only tried", async
 test("a shallow lineage says that more lies beyond", async () => {
   await page.show("/lineage?resource=crm://search&depth=1");
   await page.getByRole("link", { name: "Follow every link" }).click();
-  await shows(page, "read_other_booking");
+  await shows(page.locator(".calls"), "read_other_booking");
 });
 
 test("open pages show a new set of rules, its expired exception and its warning", async () => {
@@ -108,7 +108,7 @@ test("open pages show a new set of rules, its expired exception and its warning"
     @id("exception/over") @risk("force-push") @tenant("acme") @expires("2026-01-02")
     permit(principal, action, resource);`,
   );
-  await proofline(`rules activate other.cedar --reason trial ${REGISTRARS}`);
+  await proofline(`rules activate other.cedar --yes --reason trial ${REGISTRARS}`);
   await old.waitFor({ state: "detached" });
   await shows(page.locator('tr[data-key="exception/over"]'), "expired");
   await inspect(page, "expired-exception");

@@ -685,7 +685,7 @@ test("the first page counts accesses that nobody asked for", async (parent) => {
     });
   const report = (...records) =>
     world.json(
-      `import ocsf - --collector crm --key crm.key.pem --tenant acme --issuer ${ISSUER}`,
+      `event import audit - --collector crm --key crm.key.pem --tenant acme --issuer ${ISSUER}`,
       records.join("\n"),
     );
   await world.sh(`proofline access keys generate crm.key.pem

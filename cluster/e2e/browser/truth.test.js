@@ -398,7 +398,7 @@ test("overlapping spans are in the order of their beginnings, and a guarded call
     /not asked/,
   );
   assert.match(
-    await proofline("log calls --tool fourth --tenant acme"),
+    await proofline("log calls --tool fourth --tenant acme 2>&1"),
     /at most 2 calls/,
   );
   await page.show("/calls?tool=fourth&verify=1");

@@ -174,14 +174,14 @@ export class World {
     await once(this.receiver.listen(0, "127.0.0.1"), "listening");
     writeFileSync(`${this.root}/rules.cedar`, RULES);
     const outlet = (kind, id) =>
-      `outlet register ${kind} ${id} --tenant acme --endpoint https://127.0.0.1:${this.receiver.address().port}/${id}`;
+      `cluster outlet register ${kind} ${id} --tenant acme --endpoint https://127.0.0.1:${this.receiver.address().port}/${id}`;
     const commands = [
       "rules simulate rules.cedar --out simulation.json; proofline rules activate rules.cedar --simulation simulation.json --reason drill",
       `${outlet("stream", "idp")} --key-id ssf --audience ${ISSUER} --issuer ${/issuer = (.*)/.exec(this.read("node-1.toml"))[1]}`,
       `${outlet("webhook", "pager")} --key-id hook --approvals --findings-from high`,
       `${outlet("webhook", "gateway")} --key-id hook`,
       "agent register support --tenant acme --business-owner 'Customer care' --technical-owner Platform --revocation-path https://idp.acme.example/apps/support",
-      "purpose declare bookings --tenant acme --tool get_booking --tool get_customer --tool cancel_booking --resource 'crm://*'",
+      "agent purpose declare bookings --tenant acme --tool get_booking --tool get_customer --tool cancel_booking --resource 'crm://*'",
     ];
     await Promise.all(
       commands.map((command) => this.sh(`proofline ${command} ${REGISTRARS}`)),
@@ -204,7 +204,7 @@ export class World {
       .join("\n");
     return (
       await this.json(
-        `append - --collector ${tenant}-gateway --key ${tenant}.key.pem --tenant ${tenant} --vantage gateway-observed`,
+        `event append - --collector ${tenant}-gateway --key ${tenant}.key.pem --tenant ${tenant} --vantage gateway-observed`,
         lines,
       )
     ).summary.first_index;

@@ -320,7 +320,7 @@ class Year(Site):
         return process.stdout.readline().strip()
 
     def back_up(self):
-        self.run("backup", "cluster backup backups --payloads --keys backup-keys")
+        self.run("cluster backup", "cluster backup backups --payloads --keys backup-keys")
 
     def work(self, period):
         """Everybody who is not idle does their job."""

@@ -14,11 +14,11 @@ proofline-cluster up --dir "$root" --nodes 1
 cd "$root"
 
 # These are the command names of 0.1.0, which every later release accepts.
-proofline keys generate gateway.key.pem
-proofline collector register gateway --key gateway.key.pem --agent '*' --vantage self-reported \
+proofline access keys generate gateway.key.pem
+proofline access collector register gateway --key gateway.key.pem --agent '*' --vantage self-reported \
   --spiffe-id spiffe://proofline.local/admin --signer alice=keys/alice.key.pem
 
-proofline retention set 36500 --reason "a test" --signer alice=keys/alice.key.pem --signer bob=keys/bob.key.pem
+proofline payload retention set 36500 --reason "a test" --signer alice=keys/alice.key.pem --signer bob=keys/bob.key.pem
 echo -n "Pay the invoice" >prompt.txt
 commitment="$(proofline payload commit prompt.txt --name prompt --keep kept.jsonl --output json | jq -c '.commitment // .')"
 jq -nc --argjson prompt "$commitment" '
@@ -26,7 +26,7 @@ jq -nc --argjson prompt "$commitment" '
   + ({ session: { session_id: "open" }, intent_declared: {}, payloads: [$prompt] },
      { session: { session_id: "open" }, model_call: { request_model: "collected" } },
      { session: { session_id: "suspended" }, action_intent: { verb: "tool_call", tool: { name: "refund" } } })' >events.jsonl
-first="$(proofline append events.jsonl --collector gateway --key gateway.key.pem --vantage self-reported --output json | jq -rs '.[-1].summary.first_index')"
+first="$(proofline event append events.jsonl --collector gateway --key gateway.key.pem --vantage self-reported --output json | jq -rs '.[-1].summary.first_index')"
 proofline payload put kept.jsonl --index "$first" --collector gateway
 proofline contain suspend suspended --reason "a test" --signer rita=keys/rita.key.pem
 

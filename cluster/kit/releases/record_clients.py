@@ -187,9 +187,9 @@ def sign_in() -> None:
 
 def leave_journals() -> None:
     """Kills each collector with a signed outcome in its journal."""
-    run("proofline keys generate gateway.key.pem")
+    run("proofline access keys generate gateway.key.pem")
     run(
-        "proofline collector register gateway --key gateway.key.pem --agent '*'"
+        "proofline access collector register gateway --key gateway.key.pem --agent '*'"
         " --vantage gateway-observed --vantage self-reported --spiffe-id spiffe://proofline.local/admin"
         " --signer alice=keys/alice.key.pem"
     )

@@ -215,7 +215,7 @@ pub fn erase(fixture: &impl Fixture, target: &str) -> PayloadState {
 pub async fn carried_out(fixture: &impl Fixture, target: &str) -> String {
     let until = Instant::now() + TIMEOUT;
     loop {
-        let output = for_tenant(fixture, "auditor", &format!("payload erasure {target}"));
+        let output = for_tenant(fixture, "auditor", &format!("payload status {target}"));
         let report = told(&output);
         if output.status.success()
             && report.contains("destroyed at")

@@ -98,7 +98,7 @@ pub trait CommandLine: Fixture {
 
     /// Ends the newest log, and returns the origin of its successor.
     fn end_log(&self) -> String {
-        let ended = self.sign_as_registrars(&["log", "end", "--reason", "planned"]);
+        let ended = self.sign_as_registrars(&["cluster", "logs", "end", "--reason", "planned"]);
         ended["successor"].as_str().unwrap().to_owned()
     }
 
@@ -117,7 +117,7 @@ pub trait CommandLine: Fixture {
 
     /// Counts the allowed calls that have no outcome.
     fn unresolved(&self) -> usize {
-        self.of_tenant(&["unresolved"])["intents"]
+        self.of_tenant(&["review", "unresolved"])["intents"]
             .as_array()
             .unwrap()
             .len()

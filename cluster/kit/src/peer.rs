@@ -165,13 +165,6 @@ impl Peer for OnlyStatus {
         }
     }
 
-    async fn store_payload(
-        &self,
-        _: Request<peer::HeldPayload>,
-    ) -> Result<Response<peer::StorePayloadResponse>, Status> {
-        nothing()
-    }
-
     async fn fetch_payload(
         &self,
         _: Request<peer::PayloadPlace>,

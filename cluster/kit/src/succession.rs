@@ -113,7 +113,10 @@ pub async fn append_batch(fixture: &impl Fixture, collector: &str, events: usize
 
 /// Runs `proofline cluster backup backup`, and returns its JSON.
 pub fn backup(fixture: &impl Fixture, flags: &str, exit_code: i32) -> Value {
-    let output = fixture.typed("auditor", &format!("backup backup --output json{flags}"));
+    let output = fixture.typed(
+        "auditor",
+        &format!("cluster backup backup --output json{flags}"),
+    );
     expect(&output, exit_code, "");
     serde_json::from_slice(&output.stdout).unwrap()
 }

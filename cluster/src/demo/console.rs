@@ -132,7 +132,7 @@ pub(super) fn print_next_steps(plan: &Plan) -> Result<()> {
     }
 
     print_line!("  {}", admin::exports(plan));
-    print_line!("  proofline calls --verdict deny");
+    print_line!("  proofline log calls --verdict deny");
     print_line!(
         "A responder's commands need --signer rita={}",
         quoted(&plan.operator_key("rita"))

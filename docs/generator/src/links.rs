@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use regex::Regex;
 
-use crate::{markdown, released_links, repository::Repository};
+use crate::{markdown, repository::Repository};
 
 /// The manual's table of contents.
 pub(crate) const SUMMARY: &str = "docs/SUMMARY.md";
@@ -38,15 +38,8 @@ pub(crate) fn check(repository: &Repository) -> Result<Vec<String>> {
     for (path, text) in pages() {
         let broken = markdown::local_links(text).filter(|link| !exists(&resolve(path, link)));
         problems.extend(broken.map(|link| format!("{path}: broken link {link}")));
-
-        let moved = markdown::local_links(text).filter(|link| {
-            let target = repository.text(&resolve_file(path, link));
-            target.is_ok_and(|text| text.starts_with(released_links::HEADER))
-        });
-        problems.extend(moved.map(|link| format!("{path}: {link} has moved")));
     }
 
-    // This includes the list of released links.
     let page_path = Regex::new(PAGE_PATH)?;
     for (path, text) in files().filter(|(path, _)| !path.ends_with(".md")) {
         let broken = page_path
@@ -58,9 +51,7 @@ pub(crate) fn check(repository: &Repository) -> Result<Vec<String>> {
     let mut listed = linked_files(repository, SUMMARY)?;
     listed.extend(linked_files(repository, CONTRIBUTING)?);
     listed.extend([SUMMARY, CONTRIBUTING].map(str::to_owned));
-    let unlisted = pages().filter(|(path, text)| {
-        !listed.contains(*path) && !text.starts_with(released_links::HEADER)
-    });
+    let unlisted = pages().filter(|(path, _)| !listed.contains(*path));
     problems.extend(
         unlisted.map(|(path, _)| format!("{path} is not listed in {SUMMARY} or {CONTRIBUTING}")),
     );
@@ -104,7 +95,6 @@ mod tests {
         check(&Repository::with(&[
             summary,
             (CONTRIBUTING, ""),
-            ("docs/OLD.md", released_links::HEADER),
             ("README.md", "# The `first` step?"),
             ("docs/guides/a.md", page),
             ("main.rs", code),
@@ -138,28 +128,6 @@ mod tests {
         assert_eq!(
             problems("", "\"see docs/guides/a.md#top\""),
             ["main.rs: there is no docs/guides/a.md#top"]
-        );
-    }
-
-    #[test]
-    fn link_to_a_forwarding_page_is_reported() {
-        assert_eq!(
-            problems("[a](../OLD.md)", ""),
-            ["docs/guides/a.md: ../OLD.md has moved"]
-        );
-    }
-
-    #[test]
-    fn released_link_must_keep_its_heading() {
-        let repository = Repository::with(&[
-            (SUMMARY, "[A](guides/a.md)"),
-            (CONTRIBUTING, ""),
-            ("docs/guides/a.md", "# New"),
-            (released_links::LIST, "docs/guides/a.md#old"),
-        ]);
-        assert_eq!(
-            check(&repository).unwrap(),
-            ["docs/released-links.txt: there is no docs/guides/a.md#old"]
         );
     }
 

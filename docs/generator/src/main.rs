@@ -6,7 +6,6 @@
 mod links;
 mod markdown;
 mod reference;
-mod released_links;
 mod repository;
 mod schemas;
 mod site;
@@ -17,7 +16,7 @@ use std::{fs, path::PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 
-use crate::{released_links::ReleasedLinks, repository::Repository};
+use crate::repository::Repository;
 
 #[derive(Debug, Parser)]
 #[command(about)]
@@ -63,6 +62,5 @@ async fn main() -> Result<()> {
 async fn generated_files(repository: &Repository) -> Result<Vec<(String, String)>> {
     let mut files = reference::pages(repository).await?;
     files.extend(schemas::files()?);
-    files.extend(ReleasedLinks::read(repository)?.pages(repository)?);
     Ok(files)
 }

@@ -14,9 +14,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use regex::{Captures, Regex};
 
 use self::{commands::HelpPages, metrics::MetricScrapes};
-use crate::{
-    links::PAGE_PATH, markdown, released_links::ReleasedLinks, repository::Repository, source,
-};
+use crate::{links::PAGE_PATH, markdown, repository::Repository, source};
 
 const TEMPLATES: &str = "docs/generator/templates/";
 
@@ -24,7 +22,6 @@ const TEMPLATES: &str = "docs/generator/templates/";
 pub(crate) async fn pages(repository: &Repository) -> Result<Vec<(String, String)>> {
     let (help, scrapes) = (HelpPages::collect()?, MetricScrapes::collect().await?);
     let directive = Regex::new(r"\{\{([^{}]+)\}\}")?;
-    let released = ReleasedLinks::read(repository)?;
     let mut pages = Vec::new();
     for (path, template) in repository.texts() {
         let Some(name) = path.strip_prefix(TEMPLATES) else {
@@ -51,7 +48,7 @@ pub(crate) async fn pages(repository: &Repository) -> Result<Vec<(String, String
         }
         page.extend(template.get(end..));
         let destination = format!("docs/reference/{name}");
-        let page = link_page_paths(&page, &destination, &released)?;
+        let page = link_page_paths(&page, &destination)?;
         if name == "configuration.md" {
             check_variables(repository, &page)?;
         }
@@ -70,7 +67,6 @@ fn expand(
         ["help", program] => help.render(program),
         ["exit-codes", program] => help.exit_codes(program),
         ["variables"] => help.variables(),
-        ["old-commands", file] => commands::old_names(repository, file),
         ["keys", root, ref files @ ..] => configuration::keys(repository, root, files),
         ["reasons", file] => errors::reasons(repository, file),
         ["limits", file] => limits(repository, file),
@@ -108,11 +104,10 @@ fn limits(repository: &Repository, file: &str) -> Result<String> {
 }
 
 /// Turns the page paths that comments contain into links, outside code blocks.
-fn link_page_paths(page: &str, path: &str, released: &ReleasedLinks<'_>) -> Result<String> {
+fn link_page_paths(page: &str, path: &str) -> Result<String> {
     let page_path = Regex::new(PAGE_PATH)?;
     let link = |found: &Captures<'_>| {
-        let named = found.get_match().as_str();
-        let target = released.target(named).unwrap_or(named);
+        let target = found.get_match().as_str();
         let destination = markdown::relative(path, target);
         format!(
             "[{}]({destination})",

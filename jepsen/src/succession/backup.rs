@@ -48,7 +48,9 @@ pub(super) async fn run(stage: &mut ScenarioCluster, address: &str) -> Result<()
         size = back_up(stage, (address, purpose), size).await?;
     }
     stage.all_have(beyond(size + 20).await?).await?;
-    stage.typed("checkpoint --out newest.checkpoint").await?;
+    stage
+        .typed("evidence checkpoint --out newest.checkpoint")
+        .await?;
     let known =
         logs::note_size(&fs::read(stage.file("newest.checkpoint"))?).context("no checkpoint")?;
     let before = judge::read(&stage.client("admin")?, 0).await?;
@@ -90,7 +92,7 @@ pub(super) async fn run(stage: &mut ScenarioCluster, address: &str) -> Result<()
         )
     });
     // A fresh backup verifies every signature that the restored node has.
-    let again = stage.typed("backup of-the-restored").await;
+    let again = stage.typed("cluster backup of-the-restored").await;
     stage
         .findings
         .check(Predicate::BackupWhole, again.is_ok(), || {
@@ -110,7 +112,7 @@ async fn back_up(
     let told: serde_json::Value = serde_json::from_str(
         &stage
             .typed(&format!(
-                "backup {address} --purpose {purpose} --output json"
+                "cluster backup {address} --purpose {purpose} --output json"
             ))
             .await?,
     )?;

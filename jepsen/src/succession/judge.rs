@@ -49,12 +49,12 @@ pub(super) async fn put_in_force(stage: &ScenarioCluster) -> Result<()> {
         .await?;
     stage
         .typed(&format!(
-            "hold place session sealed --matter case-12 --authority court {RESPONDERS}"
+            "payload hold place session sealed --matter case-12 --authority court {RESPONDERS}"
         ))
         .await?;
     stage
         .typed(&format!(
-            "collector revoke revoked --reason drill {REGISTRARS}"
+            "access collector revoke revoked --reason drill {REGISTRARS}"
         ))
         .await
         .map(drop)
@@ -70,7 +70,7 @@ pub(super) async fn check_in_force(stage: &mut ScenarioCluster) -> Result<()> {
                 format!("an action of session {session:?} was allowed: {acts}")
             });
     }
-    let holds = stage.typed("hold list").await?;
+    let holds = stage.typed("payload hold list").await?;
     stage
         .findings
         .check(Predicate::StillInForce, holds.contains("case-12"), || {

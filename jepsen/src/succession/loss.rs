@@ -59,7 +59,9 @@ pub(super) async fn run(
         write(stage, &mut collector, &mut source).await?;
         stage.client("admin")?.all_published().await?;
     }
-    stage.typed("checkpoint --out newest.checkpoint").await?;
+    stage
+        .typed("evidence checkpoint --out newest.checkpoint")
+        .await?;
     let known =
         logs::note_size(&fs::read(stage.file("newest.checkpoint"))?).context("no checkpoint")?;
     if kind != SurvivorState::Lagging {
@@ -173,7 +175,7 @@ pub(super) async fn recover(
     for registrar in ["alice", "bob"] {
         stage
             .typed(&format!(
-                "log sign plan/order --signer {registrar}=keys/{registrar}.key.pem --yes"
+                "cluster logs sign plan/order --signer {registrar}=keys/{registrar}.key.pem --yes"
             ))
             .await?;
     }
@@ -215,7 +217,9 @@ pub(super) async fn check_loss(
     stage.renew_policy().await?;
     if is_denied {
         stage
-            .typed(&format!("log confirm --reason checked --yes {RESPONDERS}"))
+            .typed(&format!(
+                "cluster logs confirm --reason checked --yes {RESPONDERS}"
+            ))
             .await?;
         let is_allowed = act(&mut probe, "free").await?.is_some();
         stage
@@ -291,7 +295,7 @@ async fn both_return(
         let read = stage
             .command(
                 "proofline",
-                &format!("checkpoint --timeout 2 --profile clients/{reader}.toml"),
+                &format!("evidence checkpoint --timeout 2 --profile clients/{reader}.toml"),
             )
             .output()
             .await?;
@@ -327,7 +331,7 @@ async fn grow(stage: &mut ScenarioCluster) -> Result<()> {
         ) = stage.cluster.add_node()?;
         stage.cluster.plan.add_client("admin")?;
         let register = format!(
-            "node register {} --node-id {node_id} --key keys/{name}.key.pem {REGISTRARS}",
+            "cluster node register {} --node-id {node_id} --key keys/{name}.key.pem {REGISTRARS}",
             key.name
         );
         let output = stage.command("proofline", &register).output().await?;
@@ -342,13 +346,13 @@ async fn grow(stage: &mut ScenarioCluster) -> Result<()> {
         stage.cluster.alive(place).await?;
         stage
             .typed(&format!(
-                "membership add {node_id} --peer-address {peer} --client-address {client}"
+                "cluster node add {node_id} --peer-address {peer} --client-address {client}"
             ))
             .await?;
         stage.renew_policy().await?;
     }
     stage
-        .typed(&format!("log end --reason drill {REGISTRARS}"))
+        .typed(&format!("cluster logs end --reason drill {REGISTRARS}"))
         .await
         .map(drop)
 }

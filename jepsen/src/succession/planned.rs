@@ -74,7 +74,7 @@ pub(super) async fn run(stage: &mut ScenarioCluster, changes: &[Option<KillPoint
                 .with_context(|| format!("log {log}, {kill:?}"))?,
             Some(None) => drop(
                 stage
-                    .typed(&format!("log end --reason drill {REGISTRARS}"))
+                    .typed(&format!("cluster logs end --reason drill {REGISTRARS}"))
                     .await?,
             ),
             None => (),
@@ -156,7 +156,7 @@ async fn end_with(
     files
         .iter()
         .try_for_each(|file| fs::write(file, kill.step))?;
-    let line = format!("log end --reason drill {REGISTRARS}");
+    let line = format!("cluster logs end --reason drill {REGISTRARS}");
     let ending = tokio::spawn(stage.command("proofline", &line).output());
     until("a node is at the step", async || {
         files.iter().find(|file| !file.exists())

@@ -177,7 +177,7 @@ impl ScenarioCluster {
             spiffe(name)
         );
         self.typed(&format!(
-            "collector register {name} --key keys/{name}.key.pem {scope} {REGISTRARS}"
+            "access collector register {name} --key keys/{name}.key.pem {scope} {REGISTRARS}"
         ))
         .await
         .map(drop)
@@ -234,7 +234,7 @@ impl ScenarioCluster {
 
     /// Derives the policy over all logs, and gives it to every profile.
     pub(super) async fn renew_policy(&self) -> Result<()> {
-        self.typed("node policy --out new.policy").await?;
+        self.typed("cluster trust-policy --out new.policy").await?;
         Ok(fs::rename(
             self.file("new.policy"),
             self.cluster.plan.policy(),

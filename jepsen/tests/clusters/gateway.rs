@@ -37,11 +37,12 @@ impl Gateway {
         };
         run(it
             .proofline("admin")
-            .args(["keys", "generate"])
+            .args(["access", "keys", "generate"])
             .arg(it.key()));
         let mut register = it.proofline("admin");
         register
             .args([
+                "access",
                 "collector",
                 "register",
                 COLLECTOR,
@@ -89,7 +90,7 @@ impl Gateway {
     pub(crate) fn import(&self, file: impl AsRef<Path>) -> Command {
         let mut command = self.proofline(COLLECTOR);
         command
-            .args(["import", "otlp"])
+            .args(["event", "import", "otlp"])
             .arg(file.as_ref())
             .args(["--collector", COLLECTOR, "--key"])
             .arg(self.key());

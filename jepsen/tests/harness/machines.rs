@@ -161,7 +161,12 @@ impl Machines {
             .unwrap()
             .to_owned();
         // There is no user at the terminal: flags answer its prompts.
-        let prompts = ["access admit", "command sign", "logs sign", "logs confirm"];
+        let prompts = [
+            "access admit",
+            "access command sign",
+            "logs sign",
+            "logs confirm",
+        ];
         let answers = match typed {
             _ if typed.contains("access join answer nodes/") => " --yes".to_owned(),
             _ if typed.contains("access join answer") => {

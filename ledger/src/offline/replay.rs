@@ -186,18 +186,8 @@ impl<S: WritableStore> Replay<S> {
             .unwrap_or_default()
     }
 
-    /// Supplies the signatures of the next batches. From now on each batch needs one, which is
-    /// checked and stored.
-    pub fn sign_with(&mut self, statements: Vec<v1::BatchStatement>) {
-        self.signatures
-            .get_or_insert_default()
-            .extend(statements.into_iter().map(|statement| Signature {
-                statement,
-                verified_for: None,
-            }));
-    }
-
-    /// Like [`Self::sign_with`], with signatures that another thread has checked.
+    /// Supplies the signatures of the next batches, which another thread has checked. From now on each
+    /// batch needs one, which is stored.
     pub fn sign_with_checked(&mut self, checked: CheckedSignatures) {
         self.signatures.get_or_insert_default().extend(checked.0);
     }

@@ -36,9 +36,7 @@ pub use crate::commands::pseudonym_keys::pseudonym_keys;
 pub use crate::entry::{entries, entry};
 pub use agents::agents;
 pub use approval_wait::over_by;
-pub use bindings::{
-    find_issuers, is_agent_known, session_binding, session_binding_for, session_project,
-};
+pub use bindings::{find_issuers, is_agent_known, session_binding, session_binding_for};
 #[doc(hidden)]
 pub use calls::{calls, ended_call, has_request_key, open_calls, shares_call};
 pub use containment::{ContainmentEntry, containment_changes, containment_statuses, containments};
@@ -622,8 +620,6 @@ fn scoped_id(tenant: &str, row: &Row) -> String {
 }
 
 // The name in earlier releases.
-#[doc(hidden)]
-pub use self::RoleHeld as Held;
 
 #[cfg(test)]
 mod tests {

@@ -200,6 +200,3 @@ pub fn core(store: &impl Store, index: EntryIndex) -> Result<Option<v1::EntryCor
 }
 
 // The name in earlier releases.
-#[doc(hidden)]
-#[deprecated(note = "renamed to `QueuedMessage`")]
-pub type Waiting = QueuedMessage;

@@ -582,5 +582,3 @@ pub fn holds(
 }
 
 // The name in earlier releases.
-#[doc(hidden)]
-pub use self::RetentionStatus as Standing;

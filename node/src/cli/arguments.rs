@@ -187,7 +187,4 @@ pub struct RecoverPlanArgs {
     /// New directory for the order
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Has no effect: the apply version of a successor is final
-    #[arg(long, hide = true)]
-    pub draft: bool,
 }

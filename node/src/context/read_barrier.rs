@@ -5,6 +5,7 @@
 //! leader confirms with a majority that it leads (Raft's read index), and this node applies all that
 //! was committed by then. Verified reads of the past need no barrier.
 
+use crate::raft::transport::TOO_OLD;
 use std::time::{Duration, Instant};
 
 use openraft::LinearizerOption;
@@ -63,10 +64,7 @@ impl NodeContext {
         .await
         {
             Ok(Ok(size)) => Ok(size),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => self
-                .size_among_majority()
-                .await
-                .ok_or(NotCurrent::NoQuorum(leader)),
+            Ok(Err(status)) if status.code() == Code::Unimplemented => Err(unconfirmed(TOO_OLD)),
             Ok(Err(status)) => Err(unconfirmed(status.message())),
             Err(_) => Err(unconfirmed("no answer in time")),
         }
@@ -89,18 +87,6 @@ impl NodeContext {
         size.ok()
             .flatten()
             .ok_or(NotCurrent::NoQuorum(self.peers.node_id()))
-    }
-
-    /// A leader of an earlier release has no read index. The voter of a majority that is furthest
-    /// ahead lacks only commits that are still being announced or applied.
-    async fn size_among_majority(&self) -> Option<TreeSize> {
-        let voters = self.peers.voters();
-        let own = self.progress.borrow().tree_size;
-        let sizes = self.peers.applied_sizes(&voters, own).await;
-        sizes
-            .first()
-            .copied()
-            .filter(|_| sizes.len() > voters.len() / 2)
     }
 
     /// Asks for the read index regularly, so that health knows when it last worked. Never returns.

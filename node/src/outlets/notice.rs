@@ -127,7 +127,7 @@ fn data<'a>(
             quote(&event.tenant_id)
         )
     } else {
-        format!("proofline entry {}", message.entry)
+        format!("proofline log show {}", message.entry)
     };
     let link = if is_approval_request {
         ConsoleLinks::approval

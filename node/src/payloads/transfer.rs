@@ -1,24 +1,19 @@
-//! Moves batches of payloads between nodes. Nodes of releases 0.1.0 and 0.2.0 get one call for each
-//! payload.
+//! Moves batches of payloads between nodes.
 
 use std::time::Duration;
 
-use futures::{StreamExt as _, stream};
 use proofline_ledger::CommittedPayload;
 use proofline_proto::{
     peer::{HeldPayload, PayloadPlace},
     v1::PayloadStatus,
 };
-use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::DecryptedPayload;
 use crate::raft::peer_client::Peers;
 
-/// Timeout for a request to another node, or for the single calls that replace it.
+/// Timeout for a request to another node.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Concurrent single calls of one batch. The other node admits 16.
-const SINGLE_CALLS_MAX: usize = 4;
 
 type SaltAndContent = (Vec<u8>, Vec<u8>);
 
@@ -29,24 +24,11 @@ pub(crate) async fn store_on(
     payloads: Vec<HeldPayload>,
 ) -> Vec<Result<(), Status>> {
     let count = payloads.len();
-    let until = Instant::now() + PEER_TIMEOUT;
-    match with_deadline(until, peers.store_payloads(node, payloads.clone()))
+    match with_peer_timeout(peers.store_payloads(node, payloads))
         .await
         .and_then(|statuses| one_each(statuses, count))
     {
         Ok(statuses) => statuses.into_iter().map(decode_status).collect(),
-        Err(status) if status.code() == Code::Unimplemented => {
-            let store = |payload| async move {
-                with_deadline(until, peers.store_payload(node, payload))
-                    .await
-                    .map(drop)
-            };
-            stream::iter(payloads)
-                .map(store)
-                .buffered(SINGLE_CALLS_MAX)
-                .collect()
-                .await
-        }
         Err(status) => vec![Err(status); count],
     }
 }
@@ -63,10 +45,9 @@ pub(crate) async fn fetch_from(
         digest: payload.commitment.digest.clone(),
     };
     let places: Vec<_> = payloads.iter().map(place).collect();
-    let until = Instant::now() + PEER_TIMEOUT;
 
-    let response = with_deadline(until, peers.fetch_payloads(node, places.clone())).await;
-    let fetched: Vec<_> = match response.and_then(|results| one_each(results, places.len())) {
+    let response = with_peer_timeout(peers.fetch_payloads(node, places)).await;
+    let fetched: Vec<_> = match response.and_then(|results| one_each(results, payloads.len())) {
         Ok(results) => results
             .into_iter()
             .map(|reply| {
@@ -74,19 +55,7 @@ pub(crate) async fn fetch_from(
                     .map(|()| (reply.salt, reply.content))
             })
             .collect(),
-        Err(status) if status.code() == Code::Unimplemented => {
-            let fetch = |place| async move {
-                with_deadline(until, peers.fetch_payload(node, place))
-                    .await
-                    .map(|reply| (reply.salt, reply.content))
-            };
-            stream::iter(places)
-                .map(fetch)
-                .buffered(SINGLE_CALLS_MAX)
-                .collect()
-                .await
-        }
-        Err(status) => vec![Err(status); places.len()],
+        Err(status) => vec![Err(status); payloads.len()],
     };
 
     let verified = |(payload, fetched): (&CommittedPayload, Result<SaltAndContent, Status>)| {
@@ -130,16 +99,9 @@ pub(crate) async fn fetch_entry(
 pub(crate) async fn with_peer_timeout<T>(
     request: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
-    with_deadline(Instant::now() + PEER_TIMEOUT, request).await
-}
-
-async fn with_deadline<T>(
-    until: Instant,
-    request: impl Future<Output = Result<T, Status>>,
-) -> Result<T, Status> {
     let late =
         |_| Status::deadline_exceeded(format!("no answer within {} s", PEER_TIMEOUT.as_secs()));
-    tokio::time::timeout_at(until, request)
+    tokio::time::timeout(PEER_TIMEOUT, request)
         .await
         .map_err(late)?
 }

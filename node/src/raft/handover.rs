@@ -4,28 +4,16 @@
 //! It stops proposing, waits until a voter has its whole log, and has Raft transfer the leadership
 //! there. The successor starts an ordinary election, so safety does not depend on this.
 
-use std::sync::{Arc, OnceLock};
-
 use openraft::{RaftMetrics, async_runtime::WatchReceiver as _};
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
     raft::{
         leadership::Leadership,
-        replica::{Machine, Raft, RaftTimeouts},
+        replica::{Raft, RaftTimeouts},
     },
-    raft_types::{TypeConfig, Vote},
+    raft_types::TypeConfig,
 };
-
-/// The vote under which this node has begun to hand over.
-#[derive(Clone, Debug, Default)]
-struct GivenUp(Arc<OnceLock<Vote>>);
-
-/// Returns the vote whose lease this node has given up. A successor of a release up to 0.3.0 does not
-/// name it in its request for a vote.
-pub(crate) fn given_up_vote(raft: &Raft<impl Machine>) -> Option<Vote> {
-    raft.extension::<GivenUp>().0.get().copied()
-}
 
 /// Returns once another node leads, or that has failed. Meanwhile `is_handing_over` is set.
 pub(crate) async fn hand_over(
@@ -66,10 +54,7 @@ async fn transfer(
         .await
         .ok()?;
     // Raft answers after the writes that are queued, so the metrics then show the last one.
-    let vote = raft.with_raft_state(|state| *state.vote_ref()).await.ok()?;
-    if vote.leader_id.node_id == *raft.node_id() {
-        raft.extension::<GivenUp>().0.get_or_init(|| vote);
-    }
+    raft.with_raft_state(|_| ()).await.ok()?;
 
     let transferring = async {
         while !candidates.is_empty() {

@@ -9,8 +9,7 @@ use proofline_ledger::TreeSize;
 use proofline_proto::peer::{
     CheckCommitmentRequest, CosignRequest, CosignResponse, GetStatusRequest, GetStatusResponse,
     HeldPayload, ListPayloadsRequest, ListPayloadsResponse, Opinion, OutletProblem, PayloadPlace,
-    ProposeRequest, ProposeResponse, PublishedCheckpoint, StorePayloadResponse,
-    peer_client::PeerClient,
+    ProposeRequest, ProposeResponse, PublishedCheckpoint, peer_client::PeerClient,
 };
 use proofline_proto::{
     Reason, peer,
@@ -217,8 +216,7 @@ impl Peers {
         Ok(response.into_inner().clients)
     }
 
-    /// Asks the leader for the size of the log, once a majority has confirmed that it leads. Nodes
-    /// before release 0.5.0 return `UNIMPLEMENTED`.
+    /// Asks the leader for the size of the log, once a majority has confirmed that it leads.
     pub(crate) async fn read_index(&self, leader: u64) -> Result<TreeSize, Status> {
         let response = self
             .client(leader)?
@@ -275,22 +273,6 @@ impl Peers {
             .outlets)
     }
 
-    /// Replicates a payload to a node. On return: it is on that node's disk.
-    ///
-    /// # Errors
-    /// The node's refusal, or `UNAVAILABLE` when it cannot be reached.
-    pub async fn store_payload(
-        &self,
-        node: u64,
-        payload: HeldPayload,
-    ) -> Result<StorePayloadResponse, Status> {
-        Ok(self
-            .client(node)?
-            .store_payload(payload)
-            .await?
-            .into_inner())
-    }
-
     /// Fetches a payload from a node.
     ///
     /// # Errors
@@ -307,8 +289,7 @@ impl Peers {
             .into_inner())
     }
 
-    /// Like [`Self::store_payload`], for a batch. Nodes before release 0.3.0 return
-    /// `UNIMPLEMENTED`.
+    /// Replicates payloads to a node. On return: those without an error are on that node's disk.
     pub(crate) async fn store_payloads(
         &self,
         node: u64,
@@ -322,8 +303,7 @@ impl Peers {
             .statuses)
     }
 
-    /// Like [`Self::fetch_payload`], for a batch. Nodes before release 0.3.0 return
-    /// `UNIMPLEMENTED`.
+    /// Like [`Self::fetch_payload`], for a batch.
     pub(crate) async fn fetch_payloads(
         &self,
         node: u64,

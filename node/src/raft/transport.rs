@@ -35,6 +35,10 @@ pub use self::{
     validation::InvalidLog,
 };
 
+/// The error about a peer that lacks calls which this node relies on.
+pub(crate) const TOO_OLD: &str = "it runs release 0.4.0 or earlier, which cannot be in one cluster with this release: \
+see docs/operating/upgrade.md#from-040-or-earlier";
+
 /// An error handling a peer's request.
 #[derive(Debug, Error)]
 pub enum PeerError {
@@ -45,7 +49,7 @@ pub enum PeerError {
     #[error("malformed membership: {0}")]
     MalformedMembership(#[from] serde_json::Error),
     /// The message has entries that its sender did not have as the leader.
-    #[error("{0}; a deposed leader of release 0.2.0 or older sends this: upgrade that node")]
+    #[error(transparent)]
     InvalidLog(#[from] InvalidLog),
     /// This node follows another leader than the one that hands over, or lacks part of its log.
     #[error("this node cannot take over: {0}")]

@@ -9,7 +9,6 @@ use crate::{
     raft::{
         check_quorum,
         clock_guard::{self, ClockStatus},
-        elections,
         leadership::{self, Leadership},
         peer_monitor::{self, ProbeRound},
     },
@@ -79,10 +78,7 @@ impl LeadershipChannels {
                 core.clone(),
             ),
         );
-        tasks.spawn_graceful(
-            "elections",
-            elections::campaign_after_yielding(context.raft.clone(), core.clone()),
-        );
+
         tasks.spawn_graceful(
             "quorum check",
             check_quorum::step_down_without_quorum(context.raft.clone(), core.clone()),

@@ -257,13 +257,6 @@ impl Peer for TestPeerService {
         Err(Status::unimplemented("not in this test"))
     }
 
-    async fn store_payload(
-        &self,
-        _: Request<message::HeldPayload>,
-    ) -> Result<Response<message::StorePayloadResponse>, Status> {
-        Err(Status::unimplemented("not in this test"))
-    }
-
     async fn fetch_payload(
         &self,
         _: Request<message::PayloadPlace>,

@@ -32,7 +32,7 @@ use crate::trust::{Cosigner, TrustError, UnverifiedCheckpoint, VerifiedCheckpoin
 pub use bundle::{
     AUDIT_FORMAT, BundleContents, DisclosedPayloads, EVIDENCE_FORMAT, Manifest, ManifestError,
     ManifestMember, PayloadList, PayloadStatus, ProvenAnswer, ProvenBundle, ProvenLog,
-    ProvenRecord, ProvenWalk, REPORT_MEMBER, RebuiltTables, check_bundle, check_bundle_with_walk,
+    ProvenRecord, ProvenWalk, REPORT_MEMBER, RebuiltTables, check_bundle,
 };
 pub use dated::{DatedProof, ProvenDates};
 pub use inherited_rows::{InheritedRows, ProvenRows, check_inherited_rows, verify_inherited_row};

@@ -87,9 +87,8 @@ pub use evidence::{
     Manifest, ManifestError, ManifestMember, PayloadList, PayloadStatus, ProvenAnswer,
     ProvenBundle, ProvenEntry, ProvenLog, ProvenReceipt, ProvenRecord, ProvenRows, ProvenSession,
     ProvenWalk, REPORT_MEMBER, RebuiltTables, SESSION_EVIDENCE_FORMAT, check_bundle,
-    check_bundle_with_walk, check_cose_receipt, check_inherited_rows, check_session_evidence,
-    check_session_proof, check_tlog_proof, check_unrecognised, checkpoint_in, recognise,
-    verify_inherited_row,
+    check_cose_receipt, check_inherited_rows, check_session_evidence, check_session_proof,
+    check_tlog_proof, check_unrecognised, checkpoint_in, recognise, verify_inherited_row,
 };
 pub use hash::{
     BATCH_STATEMENT_CONTEXT, BatchDigest, ContentHash, FACTS_CONTEXT, LogHash, TREE_LEAF_CONTEXT,

@@ -1,11 +1,9 @@
 //! Containments: who ordered each, what it covers, and whether it is in force.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use proofline_proofs::{LogEntry, Moment};
 use proofline_proto::v1::{self, ContainmentChange, entry_core::Body};
-
-use super::incidents::Incidents;
 
 /// Applies a change to its containment. `last_command` is the newest command before it.
 ///
@@ -119,28 +117,6 @@ impl Containments {
     #[must_use]
     pub fn get(&self, id: u64) -> Option<&Containment> {
         self.by_id.get(&id)
-    }
-
-    /// Returns who was contained at an index or later, or for an incident that was open then: the
-    /// subjects of incidents first, and the newest first.
-    #[must_use]
-    pub fn subjects_since(&self, index: u64, incidents: &Incidents) -> Vec<v1::Target> {
-        let open = incidents.since(index);
-        let of_incidents = open
-            .iter()
-            .rev()
-            .flat_map(|incident| &incident.summary.containments);
-        let in_force: Vec<_> = self.since(index).collect();
-        let all = of_incidents
-            .filter_map(|id| self.get(*id))
-            .chain(in_force.into_iter().rev());
-
-        let mut seen = BTreeSet::new();
-        let subjects = all.filter_map(Containment::subject);
-        subjects
-            .filter(|subject| seen.insert((subject.kind, &subject.id)))
-            .cloned()
-            .collect()
     }
 
     /// Returns those that were in force at an index or later, by id.

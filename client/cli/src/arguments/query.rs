@@ -23,11 +23,7 @@ pub(crate) struct KeyArguments {
     #[arg(long, value_name = "ID")]
     pub(crate) agent: Vec<String>,
     /// Start from a person or a service: SUBJECT, or "ISSUER SUBJECT"
-    #[arg(
-        long = "person",
-        aliases = ["principal", "subject"],
-        value_name = "PERSON"
-    )]
+    #[arg(long = "person", value_name = "PERSON")]
     pub(crate) principal: Vec<String>,
     /// Start from a resource
     #[arg(long, value_name = "URI")]
@@ -85,12 +81,7 @@ pub(crate) struct ScopeArguments {
     #[arg(long, value_name = "INDEX|TIME", help_heading = SCOPE)]
     pub(crate) to: Option<WindowBound>,
     /// Reason for the query: recorded in the log with your identity
-    #[arg(
-        long = "reason",
-        alias = "purpose",
-        value_name = "TEXT",
-        default_value = ""
-    )]
+    #[arg(long = "reason", value_name = "TEXT", default_value = "")]
     pub(crate) purpose: String,
 }
 
@@ -148,12 +139,7 @@ pub(crate) struct WindowArguments {
     #[arg(long, value_name = "INDEX|TIME")]
     pub(crate) to: Option<WindowBound>,
     /// Reason for the query: recorded in the log with your identity
-    #[arg(
-        long = "reason",
-        alias = "purpose",
-        value_name = "TEXT",
-        default_value = ""
-    )]
+    #[arg(long = "reason", value_name = "TEXT", default_value = "")]
     pub(crate) purpose: String,
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct ToolMapArguments {
 #[derive(Default)]
 pub(crate) struct LoadedMaps {
     pub(crate) selection: MapSelection,
-    /// 0 if no node was asked, or the nodes are older than release 0.3.0.
+    /// 0 if no node was asked.
     pub(crate) apply_version: u32,
 }
 

@@ -81,12 +81,7 @@ pub(crate) struct AuditArguments {
     #[arg(long)]
     allow_incomplete: bool,
     /// Reason for the export: recorded in the log with your identity
-    #[arg(
-        long = "reason",
-        alias = "purpose",
-        value_name = "TEXT",
-        default_value = ""
-    )]
+    #[arg(long = "reason", value_name = "TEXT", default_value = "")]
     purpose: String,
 }
 

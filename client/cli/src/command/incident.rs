@@ -65,12 +65,7 @@ pub(crate) enum IncidentCommand {
         #[arg(long, value_name = "INDEX|TIME")]
         to: Option<WindowBound>,
         /// Reason for the query: recorded in the log with your identity
-        #[arg(
-            long = "reason",
-            alias = "purpose",
-            value_name = "TEXT",
-            default_value = ""
-        )]
+        #[arg(long = "reason", value_name = "TEXT", default_value = "")]
         purpose: String,
     },
     /// List incidents with their stages and deadlines
@@ -228,7 +223,7 @@ async fn scope(
     );
     if scope.has_halt {
         let note = "incomplete: the incident has halted the tenant, and these figures cover only its \
-                    other containments. `proofline calls` lists every call";
+                    other containments. `proofline log calls` lists every call";
         let output = CommandOutput::new(text, scope).with_note(note.to_owned());
         return Ok(output.with_exit(crate::exit::Exit::Undecided));
     }

@@ -87,7 +87,7 @@ pub(crate) struct CommitArguments {
     #[arg(long, value_name = "TYPE", default_value = "application/octet-stream")]
     media_type: String,
     /// Person whose data it is: issuer, a space, subject [default: the person of the event]
-    #[arg(long = "person", alias = "subject", value_name = "\"ISSUER SUBJECT\"")]
+    #[arg(long = "person", value_name = "\"ISSUER SUBJECT\"")]
     subject: Option<String>,
     /// File to which content and salt are appended, as a JSON line
     #[arg(long, value_name = "FILE")]
@@ -129,12 +129,7 @@ pub(crate) struct GetArguments {
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     /// Reason for the read: recorded in the log with your identity
-    #[arg(
-        long = "reason",
-        alias = "purpose",
-        value_name = "TEXT",
-        default_value = ""
-    )]
+    #[arg(long = "reason", value_name = "TEXT", default_value = "")]
     purpose: String,
 }
 

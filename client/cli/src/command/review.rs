@@ -42,12 +42,7 @@ pub(crate) enum ReviewCommand {
         #[arg(long, value_name = "INDEX|TIME")]
         to: Option<WindowBound>,
         /// Reason for the query: recorded in the log with your identity
-        #[arg(
-            long = "reason",
-            alias = "purpose",
-            value_name = "TEXT",
-            default_value = ""
-        )]
+        #[arg(long = "reason", value_name = "TEXT", default_value = "")]
         purpose: String,
     },
     /// Sum up the authority of a session: credentials, scopes, audiences and reach
@@ -70,7 +65,7 @@ Examples:
   proofline review access bot-7 --tenant acme --period 2026-Q4
   proofline review access bot-7 --tenant acme --period 2026-Q4 --sign-off keep --reason 'all tools are in use' --signer alice=alice.key.pem")]
     // Here `--reason` belongs to the sign-off.
-    #[command(mut_arg("purpose", |purpose| purpose.long("purpose").alias(None)))]
+    #[command(mut_arg("purpose", |purpose| purpose.long("purpose")))]
     Access {
         /// Agent id
         agent: String,

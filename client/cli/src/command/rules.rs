@@ -9,7 +9,6 @@ mod explain;
 mod learn;
 mod observed;
 pub(super) mod pack;
-mod readers;
 mod scenario;
 mod show;
 pub(super) mod simulate;

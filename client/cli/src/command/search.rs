@@ -56,12 +56,7 @@ pub(crate) struct SearchArguments {
     #[arg(long)]
     case_sensitive: bool,
     /// Reason for the search: recorded in the log with your identity
-    #[arg(
-        long = "reason",
-        alias = "purpose",
-        value_name = "TEXT",
-        default_value = ""
-    )]
+    #[arg(long = "reason", value_name = "TEXT", default_value = "")]
     purpose: String,
 }
 

@@ -68,7 +68,6 @@ pub(crate) enum SessionCommand {
         /// Reason for reading the content: recorded in the log with your identity
         #[arg(
             long = "reason",
-            alias = "purpose",
             value_name = "TEXT",
             default_value = "",
             conflicts_with = "no_content"

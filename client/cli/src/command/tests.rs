@@ -1,4 +1,3 @@
-use clap::Args as _;
 use proofline_testing::assert_error;
 
 use super::{
@@ -167,7 +166,7 @@ fn help_examples_have_required_arguments() {
     let examples = all_examples(&Arguments::command());
     assert!(examples.len() > 50, "{} examples are found", examples.len());
     for words in examples {
-        // Without the old names. Keys and digests are shortened for people.
+        // Keys and digests are shortened for people.
         if let Err(error) = Arguments::try_parse_from(&words) {
             assert_eq!(
                 error.kind(),
@@ -177,21 +176,6 @@ fn help_examples_have_required_arguments() {
         }
     }
 }
-
-/// Every top-level command of release 0.2, with its subcommands.
-const RELEASED: &str = "join person collector node log-server answer; admit; keys generate lock show; collector \
-     register revoke list head; agent register revoke state list; operator register revoke list; \
-     role grant revoke list; contain suspend revoke credential agent instance server halt; \
-     containment list watch effect release; outlet key register list deliveries resume verify \
-     remove; rules check test simulate activate show schema; decision export check; approval list \
-     show grant deny withdraw; unresolved; incident open advance scope list; hold place release \
-     list; payload commit put get erase erasure; retention set show; purpose declare list; server \
-     register list; tool list pin accept; node register retire policy; membership add remove; log \
-     list prepare end sign confirm; upgrade; command show sign submit; genesis create show; \
-     append; propose; outcome; import otlp ocsf; console; session list show seal; entry; lineage; \
-     blast-radius; review action authority access coverage unasked collector; evidence export \
-     controls; prove; verify; checkpoint; status; tail; archive; backup; archive-check; replay; \
-     completions";
 
 #[test]
 fn help_lists_few_commands() {
@@ -204,97 +188,8 @@ fn help_lists_few_commands() {
     assert_eq!(
         listed,
         Arguments::command().get_subcommands().count(),
-        "an old name is listed"
+        "a command is hidden"
     );
-}
-
-#[test]
-fn old_names_are_listed_only_in_old_groups() {
-    let help = |line| parse(line).unwrap_err();
-    assert!(!help("proofline log --help").contains("prepare"));
-    assert!(!help("proofline payload --help").contains("\n  erasure"));
-    assert!(help("proofline membership --help").contains("\n  remove"));
-}
-
-#[test]
-fn released_command_names_have_help() {
-    assert_eq!(RELEASED.split(';').count(), 48);
-    for group in RELEASED.split(';') {
-        let mut names = group.split_whitespace();
-        let first = names.next().unwrap();
-        for path in names
-            .map(|name| format!("{first} {name}"))
-            .chain([first.to_owned()])
-        {
-            let help = parse(&format!("proofline {path} --help")).unwrap_err();
-            assert!(
-                help.contains(&format!("Usage: proofline {path} ")),
-                "{path}: {help}"
-            );
-        }
-    }
-}
-
-#[test]
-fn old_names_parse_like_current_ones() {
-    let meaning = |words: &[String]| {
-        Arguments::from_line(Arguments::command(), words)
-            .map(|parsed| format!("{parsed:?}"))
-            .map_err(|error| error.kind())
-    };
-    let examples = all_examples(&Arguments::command());
-    for (old, current) in legacy::RENAMED {
-        let prefix = words(&format!("proofline {current}"));
-        let mut parsed = 0;
-        for example in examples
-            .iter()
-            .filter(|example| example.starts_with(&prefix))
-        {
-            // Examples shorten keys and digests.
-            let whole = |word: &String| {
-                if word.contains("...") {
-                    "1".repeat(64)
-                } else {
-                    word.clone()
-                }
-            };
-            let rest: Vec<_> = example[prefix.len()..].iter().map(whole).collect();
-            let expected = meaning(&[&prefix[..], &rest].concat());
-
-            // A time such as `24h` is another one at each parse.
-            if expected != meaning(&[&prefix[..], &rest].concat()) {
-                continue;
-            }
-            assert_eq!(
-                meaning(&[words(&format!("proofline {old}")), rest].concat()),
-                expected,
-                "{old}"
-            );
-            parsed += usize::from(expected.is_ok());
-        }
-        assert!(parsed > 0, "no example of `{current}` parses");
-    }
-}
-
-#[test]
-fn global_options_work_around_old_names() {
-    assert!(
-        GlobalOptions::augment_args(clap::Command::new(""))
-            .get_arguments()
-            .all(|it| it.get_action().takes_values() || it.get_id() == "details")
-    );
-    let expected = format!(
-        "{:?}",
-        parse("proofline cluster trust-policy --out policy --node node --profile policy -o json")
-            .unwrap()
-    );
-    for line in [
-        "proofline --node node --profile policy -o json node policy --out policy",
-        "proofline --node=node node --profile policy -ojson policy --out policy",
-        "proofline -o=json node --node node policy --out policy --profile=policy",
-    ] {
-        assert_eq!(format!("{:?}", parse(line).unwrap()), expected, "{line}");
-    }
 }
 
 #[test]

@@ -47,7 +47,14 @@ fn command(files: &[&Path]) -> Command {
     // Nothing but the files: no profile, no collector, no key.
     command
         .env_clear()
-        .args(["import", "otlp", "--dry-run", "--subjects", "as-given"])
+        .args([
+            "event",
+            "import",
+            "otlp",
+            "--dry-run",
+            "--subjects",
+            "as-given",
+        ])
         .args(files);
     command
 }

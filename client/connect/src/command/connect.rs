@@ -79,7 +79,7 @@ pub struct ConnectArguments {
     #[arg(long)]
     name: Option<String>,
     /// The identity provider's id of the person for whom the agent acts [default: your user name]
-    #[arg(long = "person", alias = "subject", value_name = "ID")]
+    #[arg(long = "person", value_name = "ID")]
     subject: Option<String>,
     /// That provider, exactly as your other callers name it. Erasures and queries find a person by
     /// issuer and subject together

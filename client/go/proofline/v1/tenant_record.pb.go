@@ -227,9 +227,7 @@ type ReadTenantRecordRequest struct {
 	SampleBeforeIndex uint64                 `protobuf:"varint,4,opt,name=sample_before_index,json=sampleBeforeIndex,proto3" json:"sample_before_index,omitempty"` // the population is the period's actions below this index; 0: all
 	SampleOffsets     []uint64               `protobuf:"varint,5,rep,packed,name=sample_offsets,json=sampleOffsets,proto3" json:"sample_offsets,omitempty"`        // at most 1,000, ascending: positions in this log's part of the population. Needs `activity`
 	Context           bool                   `protobuf:"varint,6,opt,name=context,proto3" json:"context,omitempty"`                                                // also send what lasted into the period, the blocked calls that ran, and the events that date the counts
-	ReachOf           []*Target              `protobuf:"bytes,7,rep,name=reach_of,json=reachOf,proto3" json:"reach_of,omitempty"`                                  // at most 64: also send the records and amounts that these and their sub-agents reached
 	InheritedPurposes []*DeclarePurpose      `protobuf:"bytes,8,rep,name=inherited_purposes,json=inheritedPurposes,proto3" json:"inherited_purposes,omitempty"`    // at most 1,024: ids and expiries from earlier logs, which `context` needs to date the calls around each expiry
-	BlockedCallsOf    []string               `protobuf:"bytes,9,rep,name=blocked_calls_of,json=blockedCallsOf,proto3" json:"blocked_calls_of,omitempty"`           // at most 64 sessions: also send their denied and held calls, because a later log shows that one ran
 	EarlierRefusals   bool                   `protobuf:"varint,10,opt,name=earlier_refusals,json=earlierRefusals,proto3" json:"earlier_refusals,omitempty"`        // with `context`: also send the denied and held calls from before the period
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -307,23 +305,9 @@ func (x *ReadTenantRecordRequest) GetContext() bool {
 	return false
 }
 
-func (x *ReadTenantRecordRequest) GetReachOf() []*Target {
-	if x != nil {
-		return x.ReachOf
-	}
-	return nil
-}
-
 func (x *ReadTenantRecordRequest) GetInheritedPurposes() []*DeclarePurpose {
 	if x != nil {
 		return x.InheritedPurposes
-	}
-	return nil
-}
-
-func (x *ReadTenantRecordRequest) GetBlockedCallsOf() []string {
-	if x != nil {
-		return x.BlockedCallsOf
 	}
 	return nil
 }
@@ -1015,7 +999,7 @@ const file_proofline_v1_tenant_record_proto_rawDesc = "" +
 	"from_index\x18\x04 \x01(\x04R\tfromIndex\x12\x19\n" +
 	"\bto_index\x18\x05 \x01(\x04R\atoIndex\x12-\n" +
 	"\x05kinds\x18\x06 \x03(\x0e2\x17.proofline.v1.EntryKindR\x05kinds\x12\x1a\n" +
-	"\bactivity\x18\a \x01(\bR\bactivity\"\xc7\x03\n" +
+	"\bactivity\x18\a \x01(\bR\bactivity\"\xf8\x02\n" +
 	"\x17ReadTenantRecordRequest\x12/\n" +
 	"\x05query\x18\x01 \x01(\v2\x19.proofline.v1.TenantQueryR\x05query\x12\x18\n" +
 	"\apurpose\x18\x02 \x01(\tR\apurpose\x12\x1d\n" +
@@ -1023,12 +1007,11 @@ const file_proofline_v1_tenant_record_proto_rawDesc = "" +
 	"count_only\x18\x03 \x01(\bR\tcountOnly\x12.\n" +
 	"\x13sample_before_index\x18\x04 \x01(\x04R\x11sampleBeforeIndex\x12%\n" +
 	"\x0esample_offsets\x18\x05 \x03(\x04R\rsampleOffsets\x12\x18\n" +
-	"\acontext\x18\x06 \x01(\bR\acontext\x12/\n" +
-	"\breach_of\x18\a \x03(\v2\x14.proofline.v1.TargetR\areachOf\x12K\n" +
-	"\x12inherited_purposes\x18\b \x03(\v2\x1c.proofline.v1.DeclarePurposeR\x11inheritedPurposes\x12(\n" +
-	"\x10blocked_calls_of\x18\t \x03(\tR\x0eblockedCallsOf\x12)\n" +
+	"\acontext\x18\x06 \x01(\bR\acontext\x12K\n" +
+	"\x12inherited_purposes\x18\b \x03(\v2\x1c.proofline.v1.DeclarePurposeR\x11inheritedPurposes\x12)\n" +
 	"\x10earlier_refusals\x18\n" +
-	" \x01(\bR\x0fearlierRefusals\"\xc7\x01\n" +
+	" \x01(\bR\x0fearlierRefusalsJ\x04\b\a\x10\bJ\x04\b\t\x10\n" +
+	"\"\xc7\x01\n" +
 	"\x10TenantRecordPage\x12/\n" +
 	"\x05proof\x18\x01 \x01(\v2\x19.proofline.v1.LineagePageR\x05proof\x12H\n" +
 	"\x11unproven_activity\x18\x02 \x03(\v2\x1b.proofline.v1.ActivityCountR\x10unprovenActivity\x128\n" +
@@ -1137,33 +1120,31 @@ var file_proofline_v1_tenant_record_proto_goTypes = []any{
 	(*AttestationList)(nil),          // 11: proofline.v1.AttestationList
 	(*ProofDates)(nil),               // 12: proofline.v1.ProofDates
 	(*DatedLog)(nil),                 // 13: proofline.v1.DatedLog
-	(*Target)(nil),                   // 14: proofline.v1.Target
-	(*DeclarePurpose)(nil),           // 15: proofline.v1.DeclarePurpose
-	(*LineagePage)(nil),              // 16: proofline.v1.LineagePage
-	(*RecordedLossReport)(nil),       // 17: proofline.v1.RecordedLossReport
-	(*Attestation)(nil),              // 18: proofline.v1.Attestation
+	(*DeclarePurpose)(nil),           // 14: proofline.v1.DeclarePurpose
+	(*LineagePage)(nil),              // 15: proofline.v1.LineagePage
+	(*RecordedLossReport)(nil),       // 16: proofline.v1.RecordedLossReport
+	(*Attestation)(nil),              // 17: proofline.v1.Attestation
 }
 var file_proofline_v1_tenant_record_proto_depIdxs = []int32{
 	0,  // 0: proofline.v1.TenantQuery.kinds:type_name -> proofline.v1.EntryKind
 	1,  // 1: proofline.v1.ReadTenantRecordRequest.query:type_name -> proofline.v1.TenantQuery
-	14, // 2: proofline.v1.ReadTenantRecordRequest.reach_of:type_name -> proofline.v1.Target
-	15, // 3: proofline.v1.ReadTenantRecordRequest.inherited_purposes:type_name -> proofline.v1.DeclarePurpose
-	16, // 4: proofline.v1.TenantRecordPage.proof:type_name -> proofline.v1.LineagePage
-	4,  // 5: proofline.v1.TenantRecordPage.unproven_activity:type_name -> proofline.v1.ActivityCount
-	5,  // 6: proofline.v1.TenantRecordPage.population:type_name -> proofline.v1.Population
-	1,  // 7: proofline.v1.AuditScope.query:type_name -> proofline.v1.TenantQuery
-	7,  // 8: proofline.v1.AuditScope.sample:type_name -> proofline.v1.AuditSample
-	17, // 9: proofline.v1.AuditScope.loss_reports:type_name -> proofline.v1.RecordedLossReport
-	10, // 10: proofline.v1.ListAttestationsResponse.attestations:type_name -> proofline.v1.ProvenAttestation
-	18, // 11: proofline.v1.ProvenAttestation.attestation:type_name -> proofline.v1.Attestation
-	10, // 12: proofline.v1.AttestationList.attestations:type_name -> proofline.v1.ProvenAttestation
-	13, // 13: proofline.v1.ProofDates.logs:type_name -> proofline.v1.DatedLog
-	10, // 14: proofline.v1.DatedLog.attestations:type_name -> proofline.v1.ProvenAttestation
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	14, // 2: proofline.v1.ReadTenantRecordRequest.inherited_purposes:type_name -> proofline.v1.DeclarePurpose
+	15, // 3: proofline.v1.TenantRecordPage.proof:type_name -> proofline.v1.LineagePage
+	4,  // 4: proofline.v1.TenantRecordPage.unproven_activity:type_name -> proofline.v1.ActivityCount
+	5,  // 5: proofline.v1.TenantRecordPage.population:type_name -> proofline.v1.Population
+	1,  // 6: proofline.v1.AuditScope.query:type_name -> proofline.v1.TenantQuery
+	7,  // 7: proofline.v1.AuditScope.sample:type_name -> proofline.v1.AuditSample
+	16, // 8: proofline.v1.AuditScope.loss_reports:type_name -> proofline.v1.RecordedLossReport
+	10, // 9: proofline.v1.ListAttestationsResponse.attestations:type_name -> proofline.v1.ProvenAttestation
+	17, // 10: proofline.v1.ProvenAttestation.attestation:type_name -> proofline.v1.Attestation
+	10, // 11: proofline.v1.AttestationList.attestations:type_name -> proofline.v1.ProvenAttestation
+	13, // 12: proofline.v1.ProofDates.logs:type_name -> proofline.v1.DatedLog
+	10, // 13: proofline.v1.DatedLog.attestations:type_name -> proofline.v1.ProvenAttestation
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_proofline_v1_tenant_record_proto_init() }

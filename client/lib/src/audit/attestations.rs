@@ -134,10 +134,7 @@ impl Client {
             from_index,
             tree_size: size.0,
         };
-        match self.send(&request).await {
-            Err(error) if error.is_unimplemented() => Ok(v1::ListAttestationsResponse::default()),
-            page => Ok(page?),
-        }
+        Ok(self.send(&request).await?)
     }
 }
 

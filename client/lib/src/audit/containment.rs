@@ -1,7 +1,7 @@
 //! Queries which containments cover sessions, agents and other targets.
 
 use proofline_proto::v1;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use crate::connection::{
     client::{Client, Link},
@@ -14,8 +14,7 @@ const SUBJECTS_MAX: usize = 1_000;
 impl Client {
     /// Returns the status of each subject, in order, from a node that has applied at least
     /// `min_size` entries. The node computes it with the function that decides verdicts; it is
-    /// unverified. Returns `None` if the node is of release 0.2.0 or earlier, which lacks this
-    /// call.
+    /// unverified.
     ///
     /// # Errors
     /// [`CallError`].
@@ -24,7 +23,7 @@ impl Client {
         tenant: &str,
         subjects: &[v1::Target],
         min_size: u64,
-    ) -> Result<Option<Vec<v1::ContainmentStatus>>, CallError> {
+    ) -> Result<Vec<v1::ContainmentStatus>, CallError> {
         let mut statuses = Vec::with_capacity(subjects.len());
         for subjects in subjects.chunks(SUBJECTS_MAX) {
             let call = |link: Link| async move {
@@ -42,14 +41,8 @@ impl Client {
                     ))),
                 }
             };
-            match self.call(call).await {
-                Ok(response) => statuses.extend(response.statuses),
-                Err(CallError::Refused(refusal)) if refusal.code == Code::Unimplemented => {
-                    return Ok(None);
-                }
-                Err(error) => return Err(error),
-            }
+            statuses.extend(self.call(call).await?.statuses);
         }
-        Ok(Some(statuses))
+        Ok(statuses)
     }
 }

@@ -479,7 +479,7 @@ impl Client {
     }
 
     /// Takes a payload from the batch read. It is read by itself, with retries, if it was
-    /// unavailable or the nodes have no batch reads.
+    /// unavailable.
     async fn next_payload(
         &self,
         reader: &mut Option<PayloadReader>,
@@ -507,7 +507,6 @@ impl Client {
                     return Ok(PayloadRead::NotHeld(Reason::PayloadNotUploaded));
                 }
                 Ok(Some(PayloadState::Unavailable(_)) | None) => (),
-                Err(PayloadError::Call(error)) if error.is_unimplemented() => *reader = None,
                 Err(error) => return Err(error),
             }
         }

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use proofline_proto::v1;
-use tonic::Code;
 
 use crate::connection::{client::Client, retry::CallError};
 
@@ -24,13 +23,7 @@ impl Client {
         let request = v1::ListLossReportsRequest {
             tenant_id: tenant.to_owned(),
         };
-        match self.of_newest_log().send(&request).await {
-            // Nodes of earlier releases have no reports.
-            Err(CallError::Refused(refusal)) if refusal.code == Code::Unimplemented => {
-                Ok(Vec::new())
-            }
-            listed => Ok(listed?.reports),
-        }
+        Ok(self.of_newest_log().send(&request).await?.reports)
     }
 
     /// As [`Self::loss_reports`], for the tenants of a query's keys; for all tenants if it has no

@@ -16,7 +16,7 @@ use proofline_proto::v1::{self, entry_core::Body};
 use proofline_verifier::{
     Checkpoint, CommandError, EndedLog, EntryError, EntryIndex, Frontier, KeyName, LogEntry,
     LogHash, Outcome, Policy, Refusal as _, Registry, SuccessionError, TreeHash as _, TreeHead,
-    TreeSize, TrustError, VerifiedCheckpoint,
+    TreeSize, TrustError,
 };
 use thiserror::Error;
 
@@ -120,25 +120,7 @@ impl PolicyDerivationError {
     }
 }
 
-impl Client {
-    /// Reads the log up to a checkpoint, and returns the policy of the nodes registered at that
-    /// point. Calls `read` with the number of entries as they arrive.
-    ///
-    /// # Errors
-    /// [`PolicyDerivationError`].
-    pub async fn registered_policy(
-        &self,
-        checkpoint: &VerifiedCheckpoint,
-        read: impl Fn(u64),
-    ) -> Result<Policy, PolicyDerivationError> {
-        let mut registrations = RegistryReplay {
-            log: checkpoint.log(),
-            ..Default::default()
-        };
-        registrations.read(self, checkpoint.size, read).await?;
-        registrations.policy(checkpoint.head())
-    }
-}
+impl Client {}
 
 /// The node registry, replayed from the entries read so far.
 #[derive(Debug, Default)]

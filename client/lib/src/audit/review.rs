@@ -6,7 +6,6 @@ mod authority;
 mod coverage;
 mod numbering;
 mod purpose_proposal;
-mod reported_access;
 #[cfg(test)]
 mod tests;
 
@@ -16,4 +15,3 @@ pub use coverage::{Coverage, coverage_of};
 pub use numbering::{CollectorNumbering, EpochNumbering, SILENCE_MAX_NS, numbering_of};
 pub use proofline_verifier::{ChainLink, Explanation, LinkName, NotAnAction, explain};
 pub use purpose_proposal::{agent_entries, propose_purpose};
-pub use reported_access::{IntentMatch, ReportedAccess, ReportedAccesses};

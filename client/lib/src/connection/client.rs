@@ -19,7 +19,7 @@ use proofline_proto::v1::{
     audit_client::AuditClient, control_client::ControlClient, ingest_client::IngestClient,
 };
 use tokio::{task::JoinSet, time::Instant};
-use tonic::{Response, Status, transport::Channel};
+use tonic::{Response, Status};
 
 pub use self::link::{Link, LogChannel, LogMetadata};
 pub use self::rpc::RpcRequest;
@@ -243,40 +243,16 @@ impl Client {
         self.link().ingest_api()
     }
 
-    /// The same without the metadata that names a log.
-    #[deprecated(note = "knows nothing of successor logs: use `ingest_api`")]
-    #[expect(deprecated, reason = "deprecated together")]
-    #[must_use]
-    pub fn ingest(&self) -> IngestClient<Channel> {
-        self.link().ingest()
-    }
-
     /// Returns the `Audit` client of the node for the next attempt.
     #[must_use]
     pub fn audit_api(&self) -> AuditClient<LogChannel> {
         self.link().audit_api()
     }
 
-    /// The same without the metadata that names a log.
-    #[deprecated(note = "knows nothing of successor logs: use `audit_api`")]
-    #[expect(deprecated, reason = "deprecated together")]
-    #[must_use]
-    pub fn audit(&self) -> AuditClient<Channel> {
-        self.link().audit()
-    }
-
     /// Returns the `Control` client of the node for the next attempt.
     #[must_use]
     pub fn control_api(&self) -> ControlClient<LogChannel> {
         self.link().control_api()
-    }
-
-    /// The same without the metadata that names a log.
-    #[deprecated(note = "knows nothing of successor logs: use `control_api`")]
-    #[expect(deprecated, reason = "deprecated together")]
-    #[must_use]
-    pub fn control(&self) -> ControlClient<Channel> {
-        self.link().control()
     }
 
     /// Sends a request, with the retries of [`Self::call`].

@@ -64,7 +64,7 @@ impl CallError {
         matches!(self, Self::GaveUp { .. })
     }
 
-    /// Returns whether the node runs a release that does not know the call.
+    /// Returns whether the server lacks the call, as a log server does.
     pub(crate) fn is_unimplemented(&self) -> bool {
         matches!(self, Self::Refused(refusal) if refusal.code == tonic::Code::Unimplemented)
     }

@@ -17,7 +17,7 @@ pub struct UnprovenActivation {
 
 impl Client {
     /// Returns the rules in force, without their text if entry `known_index` activated them.
-    /// Returns `None` from nodes before release 0.3.0, which do not show rules to collectors.
+    /// Returns `None` if the caller may not read them.
     ///
     /// # Errors
     /// [`CallError`].
@@ -82,7 +82,7 @@ impl Client {
     /// `next_after`.
     ///
     /// # Errors
-    /// [`CallError`]. A node before release 0.3.0 returns UNIMPLEMENTED.
+    /// [`CallError`].
     pub async fn erasures_after(
         &self,
         collector_id: &str,

@@ -76,7 +76,7 @@ impl LaneEventReader {
     /// has applied.
     ///
     /// # Errors
-    /// [`CallError`]. Nodes of release 0.2.0 and earlier refuse with the code UNIMPLEMENTED.
+    /// [`CallError`].
     pub async fn next_page(&mut self) -> Result<Option<Vec<v1::LaneEvent>>, CallError> {
         let LaneCursor {
             log,
@@ -148,8 +148,8 @@ impl LaneEventReader {
         }
     }
 
-    /// Returns whether an error means that the list is unavailable: the node is too old, or no
-    /// server has the ended log.
+    /// Returns whether an error means that the list is unavailable: no node has the ended log, and a log
+    /// server does not list lanes.
     #[must_use]
     pub fn is_unlistable(error: &CallError) -> bool {
         error.refusal().is_some_and(|refusal| {

@@ -66,7 +66,7 @@ impl Client {
     /// that has a role.
     ///
     /// # Errors
-    /// [`CallError`]. A node before release 0.4.0 returns UNIMPLEMENTED.
+    /// [`CallError`].
     pub async fn token_keys(
         &self,
         tenant: &str,

@@ -30,8 +30,6 @@ from ._transport import GRACE_S, Endpoint, Response, backoff
 
 # How long the relay may take for the verdict on a call that has just been approved.
 POLL_TIMEOUT_S = 10
-# Relays before release 0.4 refuse these members of a request.
-NEW_MEMBERS = ("arguments_digest", "arguments_incomplete")
 
 # In a thread that requests a verdict for a task: set when that task is cancelled.
 cancellation: ContextVar[threading.Event | None] = ContextVar(
@@ -88,9 +86,6 @@ class Authorization:
 
         deadline = time.monotonic() + request.timeout_s
         response = self._retry(lambda: self._post(body), deadline)
-        if _refuses_new_members(response):
-            body = self._body({"arguments": arguments.for_older_relay()})
-            response = self._retry(lambda: self._post(body), deadline)
 
         answer = Answer.of(self.id, response.body)
         if answer.go or answer.verdict in REFUSALS:
@@ -208,12 +203,6 @@ def send_backlog(
         )
     context.note_accepted(set(openings))
     return None
-
-
-def _refuses_new_members(response: Response) -> bool:
-    return response.error == "invalid" and any(
-        f"unknown field `{name}`" in response.message for name in NEW_MEMBERS
-    )
 
 
 def _unapprovable(answer: Answer, arguments: EncodedArguments) -> Answer:

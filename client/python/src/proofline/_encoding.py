@@ -7,7 +7,6 @@ from __future__ import annotations
 import json
 import math
 import re
-import uuid
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -96,21 +95,6 @@ class EncodedArguments:
         return {
             "arguments": self.rendered,
             "arguments_digest": digest(self.digests) if self.digests else None,
-        }
-
-    def for_older_relay(self) -> dict[str, Any]:
-        """Return arguments that hold their own digest.
-
-        Incomplete ones get one that no other call has.
-        """
-        named = (
-            self.rendered if isinstance(self.rendered, dict) else {WHOLE: self.rendered}
-        )
-        return {
-            **named,
-            "$digest": uuid.uuid4().hex
-            if self.incomplete
-            else digest([self.digests, named]),
         }
 
     def changed_in(self, later: EncodedArguments) -> list[str]:

@@ -120,13 +120,7 @@ impl LoggedCalls {
                 }
                 Ok(response.calls)
             }
-            Ok(Err(error))
-                if error
-                    .refusal()
-                    .is_some_and(|it| it.code == tonic::Code::Unimplemented) =>
-            {
-                Ok(Vec::new())
-            }
+
             Ok(Err(error)) => Err(Fault::from(error).into()),
             Err(_) => Err(ApiError::unreachable(
                 "the ledger does not say what became of this call: try again",

@@ -344,7 +344,7 @@ impl OutcomeRecorder {
             .registration
             .client
             .containment_statuses(tenant_id, &targets, log_size);
-        let Ok(Ok(Some(statuses))) = tokio::time::timeout(STATUS_TIMEOUT, request).await else {
+        let Ok(Ok(statuses)) = tokio::time::timeout(STATUS_TIMEOUT, request).await else {
             return Ok(false);
         };
 

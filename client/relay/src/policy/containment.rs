@@ -195,12 +195,11 @@ impl ContainmentCache {
                     .containment_statuses(tenant, &subjects, progress.log_size())
                     .await
                 {
-                    Ok(Some(statuses)) => self
+                    Ok(statuses) => self
                         .state
                         .lock()
                         .store(generation, sessions.into_iter().zip(statuses)),
-                    // An old node: no session is cleared.
-                    Ok(None) => sleep(RETRY_AFTER).await,
+
                     Err(error) => {
                         tracing::debug!(tenant, %error, "the status of recent sessions is not refreshed")
                     }

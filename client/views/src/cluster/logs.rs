@@ -116,8 +116,9 @@ pub async fn list(connection: &Connection) -> Result<WithBasis<LogList>> {
     Ok(connection.reported(LogList {
         logs: all.iter().map(summary).collect::<Result<_>>()?,
         unconfirmed,
-        // Release 0.2.0 prints this value, so it keeps the old command name.
-        not_proven: vec!["this list is the word of the nodes; `proofline node policy` verifies it"],
+        not_proven: vec![
+            "this list is the word of the nodes; `proofline cluster trust-policy` verifies it",
+        ],
     }))
 }
 

@@ -2,10 +2,9 @@
 //! ancestors itself.
 
 use anyhow::Result;
-use proofline_proto::v1::{self, ContainmentAction, TargetKind};
+use proofline_proto::v1::{self, ContainmentAction};
 
-use super::list::{self, Containment};
-use crate::connection::{Connection, Listing};
+use crate::connection::Connection;
 
 /// Whether a session, an agent or another subject is contained.
 #[derive(Clone, Debug, PartialEq)]
@@ -15,7 +14,7 @@ pub enum ContainmentState {
     Contained(Vec<v1::CoveringContainment>),
     /// The session has more ancestors than the ledger visits, so its events are denied.
     TooWide,
-    /// Some containment is in force, and no node has reported whether it covers the subject.
+    /// No node has reported whether a containment covers the subject.
     Unknown,
 }
 
@@ -27,19 +26,11 @@ impl ContainmentState {
         min_size: u64,
         connection: &Connection,
     ) -> Result<Vec<Self>> {
-        if let Some(statuses) = connection
+        let statuses = connection
             .client
             .containment_statuses(tenant, subjects, min_size)
-            .await?
-        {
-            return Ok(statuses.into_iter().map(Self::reported).collect());
-        }
-
-        let in_force = list::list(tenant, Listing::Active, connection).await?;
-        Ok(subjects
-            .iter()
-            .map(|subject| Self::without_report(subject, &in_force.containments))
-            .collect())
+            .await?;
+        Ok(statuses.into_iter().map(Self::reported).collect())
     }
 
     /// Returns whether the ledger denies the subject's events, or `None` if that is unknown.
@@ -74,57 +65,5 @@ impl ContainmentState {
             v1::ContainmentStatus { too_wide: true, .. } => Self::TooWide,
             v1::ContainmentStatus { .. } => Self::NotContained,
         }
-    }
-
-    /// The fallback without a node's report, as from releases up to 0.2.0. The list settles it only
-    /// if no containment is in force, or if one names the subject itself.
-    fn without_report(subject: &v1::Target, in_force: &[Containment]) -> Self {
-        let names_subject = |containment: &&Containment| {
-            containment
-                .targets
-                .iter()
-                .any(|target| target == subject || target.kind() == TargetKind::Tenant)
-        };
-        let covering = |containment: &Containment| v1::CoveringContainment {
-            containment_id: containment.containment_id,
-            action: containment.action,
-        };
-
-        let named: Vec<_> = in_force
-            .iter()
-            .filter(names_subject)
-            .map(covering)
-            .collect();
-        if !named.is_empty() {
-            Self::Contained(named)
-        } else if in_force.is_empty() {
-            Self::NotContained
-        } else {
-            Self::Unknown
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unreported_session_is_open_if_none_contained() {
-        let target = |id: &str| v1::Target {
-            kind: TargetKind::Session.into(),
-            tenant_id: "acme".to_owned(),
-            id: id.to_owned(),
-        };
-        let in_force = [v1::ContainmentSummary {
-            containment_id: 7,
-            targets: vec![target("top")],
-            ..Default::default()
-        }
-        .into()];
-        let state = |id, in_force| ContainmentState::without_report(&target(id), in_force);
-        assert_eq!(state("top", &in_force).main().unwrap().containment_id, 7);
-        assert_eq!(state("other", &in_force).is_contained(), None);
-        assert_eq!(state("other", &[]).is_contained(), Some(false));
     }
 }

@@ -51,12 +51,12 @@ def in_agent(people, script):
 
 def until_cosigned(cluster, people, count):
     """Records events until so many nodes cosign a newer checkpoint, and returns their names."""
-    before = int(cluster.until("there is a checkpoint", lambda: people.proofline("checkpoint"))["size"])
+    before = int(cluster.until("there is a checkpoint", lambda: people.proofline("evidence checkpoint"))["size"])
     events = json.dumps({"events": [{"session": "news", "model_call": {"provider": "example", "request_model": "small"}}]})
 
     def cosigners():
         in_agent(people, f'curl -sSf -H "Authorization: Bearer $PROOFLINE_TOKEN" $PROOFLINE_RELAY/v1/events -d {json.dumps(events)}')
-        newest = people.proofline("checkpoint")
+        newest = people.proofline("evidence checkpoint")
         return newest and int(newest["size"]) > before and len(newest["cosigners"]) == count and newest["cosigners"]
 
     return sorted(name.removeprefix("ledger.example/") for name in cluster.until(f"{count} nodes cosign", cosigners))
@@ -111,7 +111,7 @@ def test_lost_volume_stays_empty_until_replaced(cluster, people):
 
     cluster.until_ready(*NODES)
     until_greeted(cluster, people, greeted + 1)
-    nodes = cluster.until("all nodes answer", lambda: people.proofline("status"))["status"]["nodes"]
+    nodes = cluster.until("all nodes answer", lambda: people.proofline("cluster status"))["status"]["nodes"]
     assert {node["node_id"]: node["peer_address"].split(":")[0] for node in nodes} == {"1": host(1), "2": host(2), "4": host(3)}
     assert until_cosigned(cluster, people, 3) == ["node-1", "node-2", "node-4"]
     assert "node-4" in (cluster.claim("agents", "relay-billing-0") / "collector/ledger.policy").read_text()

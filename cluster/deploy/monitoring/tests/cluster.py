@@ -121,9 +121,9 @@ class Cluster:
         run("mount", "-o", f"remount,size={size}", self.root)
 
     def register_collector(self, name: str, options: str = "") -> None:
-        self.proofline(f"keys generate {name}.key.pem")
+        self.proofline(f"access keys generate {name}.key.pem")
         scope = "--spiffe-id spiffe://proofline.local/admin --tenant acme"
-        self.proofline(f"collector register {name} --key {name}.key.pem {scope} {options} {REGISTRARS}")
+        self.proofline(f"access collector register {name} --key {name}.key.pem {scope} {options} {REGISTRARS}")
 
     @contextmanager
     def traffic(self, collector: str = "gateway") -> Iterator[None]:
@@ -133,7 +133,7 @@ class Cluster:
         def send() -> None:
             while not over.wait(shortened_s("30s")):
                 with suppress(ChildProcessError):
-                    self.proofline(f"append - --collector {collector} --key {collector}.key.pem --tenant acme", json.dumps(EVENT))
+                    self.proofline(f"event append - --collector {collector} --key {collector}.key.pem --tenant acme", json.dumps(EVENT))
 
         sender = Thread(target=send)
         sender.start()
@@ -157,7 +157,7 @@ class Cluster:
         def printed_keys() -> list[str]:
             return [word for word in (self.logs / "witness.log").read_text().split() if word.startswith(f"{WITNESS}+")]
 
-        self.proofline("keys generate witness.key.pem")
+        self.proofline("access keys generate witness.key.pem")
         with self.start_witness():
             wait_for("the witness prints its key", lambda: bool(printed_keys()))
         url = self._cleanup.enter_context(endpoint(self.server_certificate, partial(forward, self._witness_address)))

@@ -59,11 +59,11 @@ def leaders_keep_crashing(cluster: Cluster, prometheus: Prometheus) -> Iterator[
 def a_receiver_refuses_a_containment(cluster: Cluster, _: Prometheus) -> Iterator[Culprits]:
     status = HTTPStatus.GONE
     with endpoint(cluster.server_certificate, lambda _path, _body: Answer(status)) as url:
-        cluster.proofline(f"outlet register webhook pager --tenant acme --endpoint {url} --key-id hook {REGISTRARS}")
+        cluster.proofline(f"cluster outlet register webhook pager --tenant acme --endpoint {url} --key-id hook {REGISTRARS}")
         cluster.proofline("contain agent billing --tenant acme --reason drill --signer rita=keys/rita.key.pem")
         yield WHOLE_CLUSTER
         status = HTTPStatus.ACCEPTED
-        cluster.proofline(f"outlet resume pager --reason repaired {REGISTRARS}")
+        cluster.proofline(f"cluster outlet resume pager --reason repaired {REGISTRARS}")
         wait_for("waiting messages", lambda: cluster.leader().metric("outlet_pending_messages"), 0)
 
 
@@ -150,11 +150,11 @@ def the_shared_directory_is_not_mounted(cluster: Cluster, _: Prometheus) -> Iter
 
 @fires("ProoflineNothingPublished")
 def a_new_node_is_registered_and_a_dead_one_not_retired(cluster: Cluster, _: Prometheus) -> Iterator[Culprits]:
-    cluster.proofline("keys generate node-4.key.pem")
-    cluster.proofline(f"node register proofline.local/node-4 --node-id 4 --key node-4.key.pem {REGISTRARS}")
+    cluster.proofline("access keys generate node-4.key.pem")
+    cluster.proofline(f"cluster node register proofline.local/node-4 --node-id 4 --key node-4.key.pem {REGISTRARS}")
     with cluster.traffic(), killed(cluster.followers()[0]):
         yield WHOLE_CLUSTER
-    cluster.proofline(f"node retire 4 --reason 'never joined' {REGISTRARS}")
+    cluster.proofline(f"cluster node retire 4 --reason 'never joined' {REGISTRARS}")
 
 
 @fires("ProoflineNodesDiverged")

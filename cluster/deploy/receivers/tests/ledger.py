@@ -60,8 +60,8 @@ class Ledger:
         try:
             self.run(f"proofline-cluster up --dir {self.root} --insecure-loopback {options}")
             for name in ["gateway", "target"]:
-                self.json(f"keys generate {name}.pem")
-                self.json(f"collector register {name} --key {name}.pem --spiffe-id spiffe://a/b --vantage {name}-observed {ALICE}")
+                self.json(f"access keys generate {name}.pem")
+                self.json(f"access collector register {name} --key {name}.pem --spiffe-id spiffe://a/b --vantage {name}-observed {ALICE}")
             yield self
         finally:
             self.run(f"proofline-cluster down --dir {self.root}")
@@ -95,7 +95,7 @@ class Ledger:
         """Returns the index of the first event."""
         lines = "\n".join(map(json.dumps, events))
         return int(
-            self.json("append - --collector gateway --key gateway.pem --vantage gateway-observed", lines, code)["summary"]["first_index"]
+            self.json("event append - --collector gateway --key gateway.pem --vantage gateway-observed", lines, code)["summary"]["first_index"]
         )
 
     def settings(self) -> Json:

@@ -51,12 +51,12 @@ def test_every_entry_validates_with_its_verdict(ledger, tmp_path):
         {"attribution": {"unattributed": "system_internal"}, "heartbeat": {}},
     )
     ledger.json(f"approval deny {first + 2} --reason no {RITA}")
-    ledger.json(f"containment release 1 --reason over {RITA} --signer sam=keys/sam.key.pem")
+    ledger.json(f"contain release 1 --reason over {RITA} --signer sam=keys/sam.key.pem")
     stranger = intent("a", "read")
     stranger["attribution"]["agent"] = {"agent_id": "another"}
     rejected = ledger.append(stranger, code=1)
     of_lineage = valid(ledger.run("proofline lineage --session a --format ocsf").stdout)
-    end = int(ledger.json(f"tail --once --out {tmp_path} --format ocsf")["next_index"])
+    end = int(ledger.json(f"log tail --once --out {tmp_path} --format ocsf")["next_index"])
 
     lines = valid(written(tmp_path))
     entries = [line for line in lines if line["class_uid"] != 2004]
@@ -135,7 +135,7 @@ def test_feed_continues_over_outage_and_new_log(ledger, tmp_path):
             other.run(f"proofline-cluster down --dir {other.root}")
             until(lambda: "waiting at entry" in log.read_text())
             other.run(f"proofline-cluster up --dir {other.root} --insecure-loopback")
-            other.json(f"log end --reason year {REGISTRARS}")
+            other.json(f"cluster logs end --reason year {REGISTRARS}")
             last = other.append(intent("next", "read"))
             until(lambda: has(out, last))
         other.run(f"proofline log tail --once --out {out}")

@@ -35,7 +35,7 @@ class Receiver(ThreadingHTTPServer):
         self.got[name] = queue.Queue()
         if kind == "stream":
             options += f" --issuer {ledger.issuer()} --audience {ISSUER}"
-        ledger.json(f"outlet register {kind} {name} --endpoint http://127.0.0.1:{self.server_port}/{name} {options} {REGISTRARS}")
+        ledger.json(f"cluster outlet register {kind} {name} --endpoint http://127.0.0.1:{self.server_port}/{name} {options} {REGISTRARS}")
 
     def next(self, name):
         return self.got[name].get(timeout=PATIENCE_S)
@@ -61,12 +61,12 @@ def receiver(scripts, ledger):
         yield server
         server.shutdown()
     # Another test may get the same port.
-    for it in ledger.json("outlet list")["outlets"]:
-        ledger.json(f"outlet remove {it['outlet']['outlet_id']} --reason done {REGISTRARS}")
+    for it in ledger.json("cluster outlet list")["outlets"]:
+        ledger.json(f"cluster outlet remove {it['outlet']['outlet_id']} --reason done {REGISTRARS}")
 
 
 def last_delivery(ledger, name):
-    deliveries = ledger.json(f"outlet deliveries {name}")["deliveries"]
+    deliveries = ledger.json(f"cluster outlet deliveries {name}")["deliveries"]
     return deliveries[-1]["delivery"] if deliveries else {}
 
 
@@ -76,8 +76,8 @@ def test_documented_receiver_is_short():
 
 def test_official_libraries_verify_webhooks(ledger, receiver):
     keys = ledger.root / ledger.settings()["outlets"]["keys"]
-    public = ledger.json(f"outlet key {keys}/new.key.pem --kind ed25519")["public_key"]
-    ledger.json(f"outlet key {keys}/old.secret --kind secret")
+    public = ledger.json(f"cluster outlet key {keys}/new.key.pem --kind ed25519")["public_key"]
+    ledger.json(f"cluster outlet key {keys}/old.secret --kind secret")
     secret = (keys / "old.secret").read_text().strip()
     receiver.register(ledger, "webhook", "pager.eu", "--key-id new")
     receiver.register(ledger, "webhook", "legacy", "--key-id old")
@@ -114,7 +114,7 @@ def test_suspension_narrows_or_revokes_tokens(ledger, receiver, options):
     assert token.subject == {"format": "jwt_id", "iss": ISSUER, "jti": f"{session}-0"}
     assert of_child.subject == {"format": "jwt_id", "iss": "https://other.example", "jti": f"{session}-child"}
     assert [(it.kind, it.members["friendly_name"]) for it in [unknown, key]] == [("credential-change", f"{session}-{n}") for n in [1, 2]]
-    ledger.json("replay")
+    ledger.json("evidence replay")
 
 
 @pytest.mark.parametrize("subject", ["simple", "complex"])
@@ -134,10 +134,10 @@ def test_oktas_sdk_reads_whose_session_is_revoked(ledger, receiver, subject):
 def test_stream_verifies_and_signals_resume_first(ledger, receiver):
     itself = {"format": "opaque", "id": "strict"}
     receiver.register(ledger, "stream", "strict", "--key-id ssf --subject complex")
-    ledger.json(f"outlet verify strict --reason test {ALICE}")
+    ledger.json(f"cluster outlet verify strict --reason test {ALICE}")
     assert receiver.signal(ledger, "strict") == ("verification", itself, {})
     receiver.answer = (400, b'{"err":"invalid_state"}')
-    ledger.json(f"outlet verify strict --state mine --reason test {ALICE}")
+    ledger.json(f"cluster outlet verify strict --state mine --reason test {ALICE}")
     assert receiver.signal(ledger, "strict").members == {"state": "mine"}
     until(lambda: last_delivery(ledger, "strict").get("error") == "invalid_state")
 
@@ -147,7 +147,7 @@ def test_stream_verifies_and_signals_resume_first(ledger, receiver):
     until(lambda: last_delivery(ledger, "strict").get("result") == "paused")
     ledger.json(f"contain revoke untried --reason test {RITA}")
     receiver.answer = (202, b"")
-    ledger.json(f"outlet resume strict --reason test {ALICE}")
+    ledger.json(f"cluster outlet resume strict --reason test {ALICE}")
     assert receiver.signal(ledger, "strict") == ("stream-updated", itself, {"status": "enabled"})
     assert {receiver.signal(ledger, "strict").subject["session"]["id"] for _ in range(2)} == {"tried", "untried"}
 
@@ -155,7 +155,7 @@ def test_stream_verifies_and_signals_resume_first(ledger, receiver):
 def test_version_1_verifies_without_old_claims(tmp_path, receiver):
     with Ledger(tmp_path / "cluster").running("--nodes 1 --apply-version 1") as ledger:
         receiver.register(ledger, "stream", "idp", "--key-id ssf")
-        ledger.json(f"outlet verify idp --reason test {ALICE}")
+        ledger.json(f"cluster outlet verify idp --reason test {ALICE}")
         assert len(receiver.signal(ledger, "idp").members["state"]) == 32
         ledger.append(intent("s", "read", credential={"credential_id": "token", "issuer": ISSUER}))
         ledger.json(f"contain suspend s --reason test {RITA}")
@@ -176,12 +176,12 @@ def test_rule_revokes_token_at_the_provider(ledger, scripts, tmp_path):
             return status("GET", "/me", headers={"authorization": f"Bearer {provider['tokens'][session]}"})
 
         stream = f"--endpoint {provider['url']}/ssf --issuer {issuer} --audience {ISSUER} --key-id ssf --subject complex"
-        ledger.json(f"outlet register stream provider {stream} {REGISTRARS}")
+        ledger.json(f"cluster outlet register stream provider {stream} {REGISTRARS}")
         assert (call("thief"), status("POST", "/ssf", body="not a token")) == (200, 400)
         index = ledger.append(intent("thief", "steal"))
         until(lambda: call("thief") == 401)
         refused = time.time()
         assert call("honest") == 200, "the same person's other session"
-    committed = int(ledger.json(f"entry {index}")["core"]["committed_unix_ns"]) / 1e9
+    committed = int(ledger.json(f"log show {index}")["core"]["committed_unix_ns"]) / 1e9
     print(f"refused {refused - committed:.3f} s after the commit")
     assert refused - committed < 2

@@ -1,4 +1,4 @@
-"""`proofline event import ocsf` and `proofline review unasked`."""
+"""`proofline event import audit` and `proofline review unasked`."""
 
 import gzip
 import json
@@ -7,7 +7,7 @@ import pytest
 from ledger import ALICE, ISSUER, intent
 from test_feed import HAPPENED_MS, valid, written
 
-IMPORT = f"import ocsf --collector target --key target.pem --issuer {ISSUER} --rename arn:aws:s3:::=s3://"
+IMPORT = f"event import audit --collector target --key target.pem --issuer {ISSUER} --rename arn:aws:s3:::=s3://"
 
 
 def record(name, agent="support", after_s=1, activity=2, **session):
@@ -82,7 +82,7 @@ def flattened(value, prefix=""):
 def test_file_formats_give_the_same_events(ledger, tmp_path):
     def dry_run(content, options=""):
         (tmp_path / "file").write_bytes(content)
-        return ledger.run(f"proofline event import ocsf {tmp_path}/file --dry-run --subjects as-given {options}").stdout
+        return ledger.run(f"proofline event import audit {tmp_path}/file --dry-run --subjects as-given {options}").stdout
 
     one = record("ü", uid="run")
     clean = dry_run(lines(one).encode())
@@ -119,13 +119,13 @@ def test_bad_record_loses_only_itself(ledger, change, reason, gaps):
     [problem] = answer["problems"]
     assert (problem["line"], reason in problem["reason"], answer["summary"]["appended"]) == ("1", True, str(1 + gaps))
 
-    events = ledger.run("proofline event import ocsf - --dry-run --subjects as-given", records, code=1).stdout
+    events = ledger.run("proofline event import audit - --dry-run --subjects as-given", records, code=1).stdout
     assert (events.count('"data_access"'), events.count('"heartbeat"')) == (1, gaps)
 
 
 @pytest.mark.parametrize("form", ["ocsf", "json"])
 def test_proofline_export_is_refused(ledger, tmp_path, form):
-    ledger.json(f"tail --once --out {tmp_path} --format {form}")
+    ledger.json(f"log tail --once --out {tmp_path} --format {form}")
     answer = ledger.json(f"{IMPORT} -", written(tmp_path).decode(), code=1)
     assert answer["summary"]["appended"] == "0"
     assert ["Proofline exported" in it["reason"] for it in answer["problems"]] == [True] * written(tmp_path).count(b"\n")
@@ -137,6 +137,6 @@ def test_non_target_collector_imports_nothing(ledger):
 
 
 def test_rejected_report_makes_review_incomplete(ledger):
-    ledger.json(f"collector register narrow --key target.pem --spiffe-id spiffe://a/b --vantage target-observed --agent support {ALICE}")
+    ledger.json(f"access collector register narrow --key target.pem --spiffe-id spiffe://a/b --vantage target-observed --agent support {ALICE}")
     ledger.run(f"proofline {IMPORT.replace('target ', 'narrow ')} -", lines(record("hidden", agent="shadow")), code=1)
     assert "rejected 1 of the targets' events" in ledger.run("proofline review unasked", code=4).stdout

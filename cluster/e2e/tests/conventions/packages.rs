@@ -52,7 +52,6 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &["proofline-http", "proofline-proto"],
         &[],
     ),
-    ("proofline-payload-backup", &["proofline-backup"], &[]),
     (
         "proofline-node",
         &[

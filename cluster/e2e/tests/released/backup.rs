@@ -128,7 +128,9 @@ async fn restore(stored: &StoredCluster, cluster: &mut Cluster, source: &str) {
             node.name
         ),
     );
-    stored.answer(&format!("log sign cluster/plan/order --yes {SIGNERS}"));
+    stored.answer(&format!(
+        "cluster logs sign cluster/plan/order --yes {SIGNERS}"
+    ));
     cluster.plan.new_peer_root(&node).unwrap();
     recover(
         stored,
@@ -136,7 +138,7 @@ async fn restore(stored: &StoredCluster, cluster: &mut Cluster, source: &str) {
     );
     cluster.start_all().await.unwrap();
     cluster.plan.add_client("admin").unwrap();
-    stored.answer("node policy --out all.policy");
+    stored.answer("cluster trust-policy --out all.policy");
     fs::copy(stored.release.path("all.policy"), stored.plan.policy()).unwrap();
 }
 
@@ -146,11 +148,11 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
     let (archives, back_up, source): (&[&str], _, _) = if has_payloads {
         (
             &["backup", "siem", "backup-keys"],
-            "backup backup --payloads --keys backup-keys",
+            "cluster backup backup --payloads --keys backup-keys",
             "../backup --payload-keys ../backup-keys",
         )
     } else {
-        (&["backup", "siem"], "backup backup", "../backup")
+        (&["backup", "siem"], "cluster backup backup", "../backup")
     };
 
     let stored = StoredCluster::unpack(version, archives).await;
@@ -169,7 +171,7 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
     for directory in ["siem", "fresh"] {
         succeed(&mut stored.command(
             &today("proofline"),
-            &format!("tail --once --format ocsf --out {directory}"),
+            &format!("log tail --once --format ocsf --out {directory}"),
         ));
     }
     let (continued, fresh) = (
@@ -200,7 +202,7 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
     let by_old = succeed(&mut stored.command(&released("proofline"), back_up))
         .json()
         .remove(0);
-    stored.answer("backup backup --check");
+    stored.answer("cluster backup backup --check");
     let by_new = stored.answer(back_up);
     assert_eq!(by_new["repaired"], json!([]));
     assert!(
@@ -212,7 +214,7 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
         "{by_old} {by_new}"
     );
     assert_eq!(
-        stored.answer("backup backup --check")["entries"],
+        stored.answer("cluster backup backup --check")["entries"],
         by_new["entries"]
     );
 
@@ -233,7 +235,7 @@ async fn released_keys_survive_a_restore_without_payloads(version: Version) {
     let stored = StoredCluster::unpack(version, &["backup", "backup-keys"]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     stored.keep_content();
-    let back_up = "backup backup --payloads --keys backup-keys";
+    let back_up = "cluster backup backup --payloads --keys backup-keys";
 
     // A backup in tiles restores only whole.
     let source = if version == Version::V0_3 {
@@ -271,7 +273,7 @@ async fn group_key_is_kept_while_a_sealed_file_is_damaged() {
     let stored = StoredCluster::unpack(Version::V0_3, &["backup", "backup-keys"]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
     stored.keep_content();
-    let back_up = "backup backup --payloads --keys backup-keys";
+    let back_up = "cluster backup backup --payloads --keys backup-keys";
 
     let files = |directory: &str, extension: &str| {
         let mut files = proofline_kit::files(&stored.release.path(directory));

@@ -96,7 +96,14 @@ async fn passkey_still_signs(version: Version) {
     // The pack has both signatures of the passkey.
     let (pack, policy) = (kit.path("pack.zip"), kit.path("policy.txt"));
     kit.of_tenant(&["audit", "--from=0", "--allow-incomplete", "--out", &pack]);
-    let report = kit.text(&["verify", &pack, "--allow-incomplete", "--policy", &policy]);
+    let report = kit.text(&[
+        "evidence",
+        "verify",
+        &pack,
+        "--allow-incomplete",
+        "--policy",
+        &policy,
+    ]);
     assert!(report.contains("Incidents: 2 "), "{report}");
     kit.json(&["evidence", "replay"]);
 }

@@ -197,7 +197,7 @@ fn plan_gives_same_genesis_and_policy() {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join("plan"), plan).unwrap();
         let arguments = [
-            "genesis", "create", "plan", "--out", "genesis", "--policy", "policy",
+            "cluster", "genesis", "create", "plan", "--out", "genesis", "--policy", "policy",
         ];
         let said = say(Command::new(program)
             .args(arguments)

@@ -110,7 +110,7 @@ fn stored_checkpoint_is_still_trusted(version: Version) {
 for_each_release!(archive_is_checked_and_replayed_as_before);
 fn archive_is_checked_and_replayed_as_before(version: Version) {
     let (packed, paths): (_, &[&str]) = match version {
-        Version::V0_1 => ("archive", &["archive"]),
+        Version::V0_1 => ("archive", &["evidence", "archive", "export"]),
         _ => ("backup", &["backup/archive", "backup"]),
     };
     let release = version.unpack(&[packed]);
@@ -125,7 +125,7 @@ fn archive_is_checked_and_replayed_as_before(version: Version) {
         )
     };
 
-    for command in ["archive-check", "replay --archive"] {
+    for command in ["evidence archive check", "evidence replay --archive"] {
         let before = run(&old, command, paths[0]);
         for path in paths {
             assert_says_as_much(&before, &run(&new, command, path), path);

@@ -99,11 +99,12 @@ impl Mixed {
         });
         let file = format!("event-{lane}.jsonl");
         std::fs::write(self.release.path(&file), event.to_string()).unwrap();
-        self.done(program, &format!("append --lane {lane} {file}"))["summary"]["verdicts"].clone()
+        self.done(program, &format!("event append --lane {lane} {file}"))["summary"]["verdicts"]
+            .clone()
     }
 
     fn leader(&self) -> usize {
-        let status = self.done(&today("proofline"), "status");
+        let status = self.done(&today("proofline"), "cluster status");
         status["status"]["leader_id"]
             .as_str()
             .unwrap()
@@ -246,8 +247,7 @@ impl Mixed {
             cluster,
             release: Arc::new(release),
         };
-        let register =
-            "collector register gateway --key new.key.pem --vantage self-reported --signer ALICE";
+        let register = "access collector register gateway --key new.key.pem --vantage self-reported --signer ALICE";
         mixed.done(
             &released("proofline"),
             &format!("{register} --spiffe-id spiffe://proofline.local/admin"),
@@ -260,7 +260,7 @@ impl Mixed {
 pub(crate) fn release_with_a_key() -> Release {
     let release = NEWEST.unpack(&[]);
     let made = say(Command::new(released("proofline"))
-        .args(["keys", "generate"])
+        .args(["access", "keys", "generate"])
         .arg(release.path("new.key.pem")));
     assert_eq!(made.code, Some(0), "{}", made.err);
     release
@@ -286,18 +286,18 @@ async fn mixed_cluster_runs_upgrades_and_downgrades() {
         (&old, "old.session-evidence"),
         (&new, "new.session-evidence"),
     ] {
-        mixed.done(program, &format!("prove --session s --out {out}"));
+        mixed.done(program, &format!("evidence prove --session s --out {out}"));
         mixed.done(
             program,
             &format!(
-                "verify {out} --policy {}",
+                "evidence verify {out} --policy {}",
                 mixed.cluster.plan.policy().display()
             ),
         );
-        mixed.done(program, "replay");
+        mixed.done(program, "evidence replay");
     }
     // The tree of a checkpoint is that of each node that signed it.
-    let checkpoint = mixed.done(&new, "checkpoint");
+    let checkpoint = mixed.done(&new, "evidence checkpoint");
     assert_eq!(
         checkpoint["cosigners"].as_array().unwrap().len(),
         3,
@@ -307,7 +307,7 @@ async fn mixed_cluster_runs_upgrades_and_downgrades() {
     mixed.cluster.stop(OLD).await.unwrap();
     mixed.cluster.start_all().await.unwrap();
     mixed.append(&old, "another");
-    let status = mixed.done(&new, "status");
+    let status = mixed.done(&new, "cluster status");
     assert_eq!(status["state"], "ok", "{status}");
 
     // Until the log is raised there is a way back, also for a directory that today's node wrote
@@ -321,8 +321,11 @@ async fn mixed_cluster_runs_upgrades_and_downgrades() {
     });
     mixed.cluster.start_all().await.unwrap();
     mixed.append(&old, "back");
-    mixed.done(&old, "prove --session s --out back.session-evidence");
-    mixed.done(&old, "replay");
+    mixed.done(
+        &old,
+        "evidence prove --session s --out back.session-evidence",
+    );
+    mixed.done(&old, "evidence replay");
     mixed.cluster.stop_all().await.unwrap();
 }
 
@@ -343,7 +346,7 @@ async fn old_witness_cosigns_for_new_nodes() {
     let mut mixed = Mixed::found(plan, release, None).await;
     let new = today("proofline");
     mixed.append(&new, "s");
-    let checkpoint = mixed.done(&new, "checkpoint");
+    let checkpoint = mixed.done(&new, "evidence checkpoint");
     assert!(
         checkpoint["checkpoint"]
             .as_str()
@@ -376,7 +379,8 @@ async fn released_node_that_lost_its_disk_at_once_cannot_return() {
         release: Arc::new(release),
     };
     proofline_kit::eventually("the leader counts it", async || {
-        mixed.run(&today("proofline"), "status").json()[0]["status"]["failure_tolerance"] == 1
+        mixed.run(&today("proofline"), "cluster status").json()[0]["status"]["failure_tolerance"]
+            == 1
     })
     .await;
     let mut cluster = mixed.cluster;

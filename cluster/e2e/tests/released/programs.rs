@@ -123,7 +123,7 @@ async fn write_history(mixed: &Mixed) {
     run("incident open drill --title Drill --severity low --containment 1 --signer RITA");
     run_shell(&relay, "suspended", "cargo build", "deny").await;
 
-    run(&format!("log end --reason yearly {REGISTRARS}"));
+    run(&format!("cluster logs end --reason yearly {REGISTRARS}"));
     run_shell(&relay, "work", "cargo test", "allow").await;
 }
 
@@ -335,11 +335,11 @@ fn assert_queries_work(mixed: &Mixed) {
 }
 
 fn assert_backup_works(mixed: &Mixed) {
-    let written = run_released(mixed, "backup backup --payloads --keys backup-keys");
+    let written = run_released(mixed, "cluster backup backup --payloads --keys backup-keys");
     assert_ne!(written["payloads"]["added"].as_str().unwrap(), "0");
 
     for program in [released("proofline"), today("proofline")] {
-        let checked = mixed.done(&program, "backup backup --check");
+        let checked = mixed.done(&program, "cluster backup backup --check");
         assert!(
             checked["logs"] == "2" && checked["entries"] == written["entries"],
             "{checked}"

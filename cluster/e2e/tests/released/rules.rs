@@ -151,8 +151,7 @@ fn trace_for(text: &str) -> Value {
 }
 
 fn assert_same_events(traces: &Path, maps: &[PathBuf]) {
-    let flags =
-        "import otlp --dry-run --tenant acme --issuer https://idp.example --subjects as-given";
+    let flags = "event import otlp --dry-run --tenant acme --issuer https://idp.example --subjects as-given";
     assert_same_answer(&format!("{maps:?}"), |command| {
         command
             .args(flags.split(' '))

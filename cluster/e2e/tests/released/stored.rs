@@ -18,29 +18,30 @@ pub(crate) const SIGNERS: &str =
     "--signer alice=cluster/keys/alice.key.pem --signer bob=cluster/keys/bob.key.pem";
 
 const QUESTIONS_V0_1: [&str; 27] = [
+    "cluster",
     "status",
     "checkpoint",
     "session list",
     "entry 0",
     "entry 12",
     "entry 2587",
-    "collector list",
-    "collector head gateway",
+    "access collector list",
+    "access collector head gateway",
     "agent list",
-    "containment list --released",
-    "containment effect 1",
+    "contain list --released",
+    "contain effect 1",
     "incident list",
-    "hold list",
-    "purpose list",
-    "server list",
-    "tool list",
-    "outlet list",
+    "payload hold list",
+    "agent purpose list",
+    "agent server list",
+    "agent tool list",
+    "cluster outlet list",
     "approval list",
     "unresolved",
-    "retention show",
+    "payload retention show",
     "rules show",
-    "payload erasure --subject 00u9 --issuer https://idp.acme.example",
-    "tail --from 0 --once",
+    "payload status --subject 00u9 --issuer https://idp.acme.example",
+    "log tail --from 0 --once",
     "replay",
     "session show run-42",
     "session show run-43",
@@ -53,16 +54,16 @@ const QUESTIONS_SINCE_V0_2: [&str; 16] = [
     "session show run-43",
     "entry 0",
     "entry 1000000000005",
-    "collector list",
-    "collector head gateway",
+    "access collector list",
+    "access collector head gateway",
     "agent list",
-    "operator list",
-    "role list",
-    "containment list --released",
+    "access operator list",
+    "access role list",
+    "contain list --released",
     "incident list",
-    "purpose list",
+    "agent purpose list",
     "approval list --all",
-    "log list",
+    "cluster logs list",
     "rules show",
 ];
 /// What a restart changes: who leads, and what was signed when.
@@ -134,7 +135,9 @@ impl StoredCluster {
     /// once they are older.
     pub(crate) fn keep_content(&self) {
         if self.release.version == Version::V0_3 {
-            self.answer(&format!("retention set 36500 --reason test {SIGNERS}"));
+            self.answer(&format!(
+                "payload retention set 36500 --reason test {SIGNERS}"
+            ));
         }
     }
 
@@ -171,9 +174,9 @@ impl StoredCluster {
 /// same log.
 fn is_always_recorded(question: &str) -> bool {
     [
-        "containment effect",
-        "hold list",
-        "payload erasure",
+        "contain effect",
+        "payload hold list",
+        "payload status",
         "session show",
     ]
     .iter()
@@ -259,7 +262,7 @@ fn assert_knows_its_imports(stored: &StoredCluster) {
 
     let mut command = stored.command(
         &today("proofline"),
-        &format!("import otlp --issuer {issuer} --collector gateway"),
+        &format!("event import otlp --issuer {issuer} --collector gateway"),
     );
     command
         .arg(traces)
@@ -341,7 +344,7 @@ async fn released_cluster_opens_and_continues(version: Version) {
     // A node can be ready before it has reached every peer.
     if questions.contains(&"status") {
         eventually("one node may fail", async || {
-            stored.ask(&old, "status").json()[0]["status"]["failure_tolerance"] == 1
+            stored.ask(&old, "cluster status").json()[0]["status"]["failure_tolerance"] == 1
         })
         .await;
     }
@@ -355,7 +358,7 @@ async fn released_cluster_opens_and_continues(version: Version) {
     }
     assert!(lacking.is_empty(), "{lacking:#?}");
 
-    let checkpoint = stored.answer("checkpoint");
+    let checkpoint = stored.answer("evidence checkpoint");
     let size: u64 = checkpoint["size"].as_str().unwrap().parse().unwrap();
 
     // The journals are beside the profile, so both programs continue in the existing lane.
@@ -380,7 +383,7 @@ async fn released_cluster_opens_and_continues(version: Version) {
         );
     }
     assert_knows_its_imports(&stored);
-    stored.answer("replay");
+    stored.answer("evidence replay");
     match version {
         Version::V0_1 => assert_erased_stays_erased(&stored),
         Version::V0_2 => assert_answers_as_recorded(&stored),

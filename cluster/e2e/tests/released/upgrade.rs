@@ -137,7 +137,7 @@ async fn rolling_upgrade_works_under_load() {
 
     all_progress(&loads).await;
     mixed.done(&new, "contain suspend other --reason before --signer RITA");
-    mixed.done(&new, "checkpoint");
+    mixed.done(&new, "evidence checkpoint");
     let before = entries(&plan).await;
     assert!(before.len() > 3, "{} entries", before.len());
 
@@ -158,7 +158,7 @@ async fn rolling_upgrade_works_under_load() {
     all_progress(&loads).await;
 
     assert_eq!(
-        mixed.done(&new, "status")["status"]["apply_version"],
+        mixed.done(&new, "cluster status")["status"]["apply_version"],
         NEWEST.apply_version()
     );
     if can_be_raised {
@@ -194,14 +194,14 @@ async fn rolling_upgrade_works_under_load() {
         );
     }
     assert_eq!(
-        mixed.done(&new, "status")["status"]["apply_version"],
+        mixed.done(&new, "cluster status")["status"]["apply_version"],
         APPLY_VERSION
     );
     assert!(
         entries(&plan).await.starts_with(&before),
         "an old entry has changed"
     );
-    mixed.done(&new, "replay");
+    mixed.done(&new, "evidence replay");
 
     // There is a way back only if the log was not raised.
     drop(relay);

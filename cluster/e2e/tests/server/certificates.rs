@@ -102,7 +102,7 @@ async fn renewed_certificates_need_no_restart() {
         .await;
     let reader = world.plan().profile("reader").with_extension("pem");
     let before = fs::read(&reader).unwrap();
-    let (code, said, warned) = proofline(&world, "admin", &["status"]);
+    let (code, said, warned) = proofline(&world, "admin", &["cluster", "status"]);
     assert_eq!(code, Some(0), "{said}{warned}");
     for name in ["node-1", "node-2", "node-3"] {
         for kind in ["peer_tls", "client_tls"] {
@@ -154,13 +154,13 @@ async fn renewed_certificates_need_no_restart() {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     world.client("reader").checkpoint().await.unwrap();
-    let (code, _, warned) = proofline(&world, "admin", &["status"]);
+    let (code, _, warned) = proofline(&world, "admin", &["cluster", "status"]);
     assert_eq!(
         (code, warned.as_str()),
         (Some(0), ""),
         "a command renews the certificate of its profile"
     );
-    let (code, said, warned) = proofline(&world, "admin", &["status"]);
+    let (code, said, warned) = proofline(&world, "admin", &["cluster", "status"]);
     assert!(
         code == Some(0) && !said.contains("ends in") && warned.is_empty(),
         "{said}{warned}"

@@ -187,7 +187,11 @@ async fn clock_step_needs_operator_acceptance() {
         clocks.set((leader + stepped - 1) % 3, YEAR_AHEAD);
         reported_by(&world, "clock_step", stepped).await;
         assert_eq!(days_ahead(&world, &mut gateway).await, 0);
-        expect(&world.typed("admin", "status"), 7, "set ahead by 365 days");
+        expect(
+            &world.typed("admin", "cluster status"),
+            7,
+            "set ahead by 365 days",
+        );
     }
 
     // The operator's own clock must agree.
@@ -260,7 +264,7 @@ async fn wrong_clocks_keep_payloads_and_are_repaired() {
         );
     }
     assert_eq!(
-        world.of_tenant(&["containment", "list"])["containments"]
+        world.of_tenant(&["contain", "list"])["containments"]
             .as_array()
             .unwrap()
             .len(),

@@ -117,7 +117,7 @@ async fn demo_opens_and_reopens_a_filled_console() {
         .typed(&format!(
             "{}\n{grant}\n{}",
             printed(&connected, "export "),
-            printed(&connected, "server register")
+            printed(&connected, "agent server register")
         ))
         .await;
 

@@ -101,7 +101,7 @@ async fn oldest_checkpoint_outlives_all_nodes() {
     expect(
         &world.typed(
             "auditor",
-            "checkpoint --held away.json --out oldest.checkpoint",
+            "evidence checkpoint --held away.json --out oldest.checkpoint",
         ),
         DONE,
         "",
@@ -119,7 +119,7 @@ async fn oldest_checkpoint_outlives_all_nodes() {
     }
     let auditor = |line: &str| world.typed("auditor", line);
     expect(
-        &auditor("checkpoint"),
+        &auditor("evidence checkpoint"),
         DONE,
         "this profile now trusts proofline.local/node-4",
     );
@@ -127,13 +127,13 @@ async fn oldest_checkpoint_outlives_all_nodes() {
 
     // The first policy alone is enough: the new nodes kept the last checkpoint of the first ones.
     expect(
-        &auditor("node policy --held none.json --out new.policy"),
+        &auditor("cluster trust-policy --held none.json --out new.policy"),
         DONE,
         "later changes of nodes by the registrars' signatures",
     );
     fs::copy(root.join("new.policy"), world.plan().policy()).unwrap();
     expect(
-        &auditor("checkpoint --held away.json --out newest.checkpoint"),
+        &auditor("evidence checkpoint --held away.json --out newest.checkpoint"),
         DONE,
         "extends the held checkpoint",
     );
@@ -145,31 +145,33 @@ async fn oldest_checkpoint_outlives_all_nodes() {
         "",
     );
     expect(
-        &auditor("verify new.evidence.zip --consistent-with oldest.checkpoint"),
+        &auditor("evidence verify new.evidence.zip --consistent-with oldest.checkpoint"),
         DONE,
         "one log with the held checkpoint",
     );
 
     expect(
-        &auditor("verify old.evidence.zip"),
+        &auditor("evidence verify old.evidence.zip"),
         UNDECIDED,
         "former nodes cosigned",
     );
     expect(
-        &auditor("node policy --out proving.policy --for new.policy"),
+        &auditor("cluster trust-policy --out proving.policy --for new.policy"),
         FAILED,
         "neither a checkpoint nor",
     );
     expect(
-        &auditor("node policy --out proving.policy --for old.evidence.zip oldest.checkpoint"),
+        &auditor(
+            "cluster trust-policy --out proving.policy --for old.evidence.zip oldest.checkpoint",
+        ),
         DONE,
         "",
     );
     fs::copy(root.join("proving.policy"), world.plan().policy()).unwrap();
     // The next policy keeps the proofs.
-    expect(&auditor("node policy --out next.policy"), DONE, "");
+    expect(&auditor("cluster trust-policy --out next.policy"), DONE, "");
     expect(
-        &auditor("verify old.evidence.zip --policy next.policy"),
+        &auditor("evidence verify old.evidence.zip --policy next.policy"),
         DONE,
         "former nodes cosigned",
     );
@@ -187,12 +189,12 @@ async fn oldest_checkpoint_outlives_all_nodes() {
             .expect("the first policy believes it");
         fs::write(root.join("forged.checkpoint"), forged).unwrap();
         expect(
-            &auditor("verify new.evidence.zip --consistent-with forged.checkpoint"),
+            &auditor("evidence verify new.evidence.zip --consistent-with forged.checkpoint"),
             UNDECIDED,
             "the other checkpoint",
         );
         expect(
-            &auditor("node policy --out forged.policy --for forged.checkpoint"),
+            &auditor("cluster trust-policy --out forged.policy --for forged.checkpoint"),
             UNDECIDED,
             "does not begin with",
         );

@@ -95,6 +95,7 @@ impl<'a> TwoPersons<'a> {
     /// Needs no profile and no connection.
     fn sign_second(&self) {
         done(&[
+            "access",
             "command",
             "sign",
             text(&self.file),
@@ -113,6 +114,7 @@ async fn operators_change_nodes_without_sharing_keys() {
     let register = TwoPersons::new(&world, "register.command");
     let id = node.node_id.to_string();
     register.begin(&[
+        "cluster",
         "node",
         "register",
         &key.name,
@@ -122,7 +124,7 @@ async fn operators_change_nodes_without_sharing_keys() {
         &hex::encode(&key.public_key),
     ]);
 
-    let shown = done(&["command", "show", text(&register.file)]);
+    let shown = done(&["access", "command", "show", text(&register.file)]);
     assert!(
         shown.contains(&key.name) && shown.contains("alice"),
         "{shown}"
@@ -150,7 +152,7 @@ async fn operators_change_nodes_without_sharing_keys() {
     );
 
     let retire = TwoPersons::new(&world, "retire.command");
-    retire.begin(&["node", "retire", "4", "--reason", "tried out"]);
+    retire.begin(&["cluster", "node", "retire", "4", "--reason", "tried out"]);
     retire.sign_second();
     assert!(retire.submit().status.success());
 }
@@ -183,6 +185,7 @@ async fn evidence_right_after_a_seal_is_complete() {
         &[
             &admin[..],
             &[
+                "evidence",
                 "prove",
                 "--session",
                 "s",
@@ -206,7 +209,7 @@ async fn tail_waits_for_the_covering_checkpoint() {
         world.append_through(&mut gateway, &[0]).await;
         assert_eq!(
             world
-                .text(&["tail", "--once", "--from", "0", "--session", "s"])
+                .text(&["log", "tail", "--once", "--from", "0", "--session", "s"])
                 .lines()
                 .count(),
             appended

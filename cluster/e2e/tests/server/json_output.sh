@@ -121,7 +121,7 @@ run "${propose[@]}" --session asked --tool get
 run event outcome "$(field permit)" succeeded --collector gateway --key gateway.key.pem
 EXIT=6 run "${propose[@]}" --session main --tool get
 access() { echo "{\"class_uid\": 6003, \"time\": $(date +%s)000, \"actor\": {\"app_uid\": \"$1\", \"session\": {\"uid\": \"$2\"}}, \"resources\": [{\"uid\": \"$3\"}]}"; }
-run event import ocsf - --collector crm --key crm.key.pem --issuer "$issuer" < <(access shadow other crm://9 && access support main crm://88)
+run event import audit - --collector crm --key crm.key.pem --issuer "$issuer" < <(access shadow other crm://9 && access support main crm://88)
 EXIT=1 run event import otlp - "${gateway[@]}" --lane 1 --issuer "$issuer" <<END
 {"resourceSpans": [{"scopeSpans": [{"spans": [{"traceId": "$(printf %032x 1)", "spanId": "$(printf %016x 1)", "name": "run",
   "startTimeUnixNano": "$(date +%s)000000000", "endTimeUnixNano": "$(date +%s)000000001",

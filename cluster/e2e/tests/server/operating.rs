@@ -27,6 +27,7 @@ async fn resubmitted_command_is_proven_without_role() {
     clerk(&world).await;
     let signer = world.signer("alice");
     let grant = [
+        "access",
         "role",
         "grant",
         "spiffe://a.example/b",
@@ -43,7 +44,7 @@ async fn resubmitted_command_is_proven_without_role() {
         DONE,
         "next: proofline access command submit",
     );
-    let first = world.run("clerk", &["command", "submit", "grant.command"]);
+    let first = world.run("clerk", &["access", "command", "submit", "grant.command"]);
     expect(&first, DONE, "proven in the tree");
     let text = told(&first);
     let committed = text.split(", proven").next().unwrap();
@@ -56,7 +57,11 @@ async fn resubmitted_command_is_proven_without_role() {
         expect(&again, DONE, committed);
     }
     let index = committed.rsplit(' ').next().unwrap();
-    expect(&world.run("clerk", &["entry", index]), DENIED, "LACKS_ROLE");
+    expect(
+        &world.run("clerk", &["log", "show", index]),
+        DENIED,
+        "LACKS_ROLE",
+    );
 }
 
 /// Another command of Alice's, which could be taken for this one.
@@ -139,7 +144,7 @@ async fn policy_follows_registered_nodes() {
         .unwrap();
     world.published(0, index + 1).await;
 
-    let order = ["node", "policy", "--out", "now.policy"];
+    let order = ["cluster", "trust-policy", "--out", "now.policy"];
     expect(&world.run("clerk", &order), DENIED, "LACKS_ROLE");
     expect(
         &world.run("auditor", &order),
@@ -160,7 +165,14 @@ async fn policy_follows_registered_nodes() {
     expect(
         &world.run(
             "auditor",
-            &["checkpoint", "--node", &node, "--out", "now.checkpoint"],
+            &[
+                "evidence",
+                "checkpoint",
+                "--node",
+                &node,
+                "--out",
+                "now.checkpoint",
+            ],
         ),
         DONE,
         "cosigned by",
@@ -171,7 +183,7 @@ async fn policy_follows_registered_nodes() {
         .verify_checkpoint(&note)
         .unwrap();
     expect(
-        &world.run("auditor", &["checkpoint", "--node", "node-9"]),
+        &world.run("auditor", &["evidence", "checkpoint", "--node", "node-9"]),
         FAILED,
         "0 endpoints of",
     );
@@ -181,11 +193,19 @@ async fn policy_follows_registered_nodes() {
 async fn cli_remembers_the_last_responding_node() {
     let mut world = World::start(3, Tls::Off).await;
     let remembered = world.plan().profile("admin").with_extension("node");
-    expect(&world.run("admin", &["role", "list"]), DONE, "IDENTITY");
+    expect(
+        &world.run("admin", &["access", "role", "list"]),
+        DONE,
+        "IDENTITY",
+    );
     assert!(!remembered.exists(), "the first one answered");
     world.cluster.kill(0).unwrap();
     world.cluster.ready(1).await.unwrap();
-    expect(&world.run("admin", &["role", "list"]), DONE, "IDENTITY");
+    expect(
+        &world.run("admin", &["access", "role", "list"]),
+        DONE,
+        "IDENTITY",
+    );
     let second = fs::read_to_string(&remembered).unwrap();
     assert!(
         second.ends_with(&world.node(1).client.to_string()),

@@ -737,7 +737,7 @@ async fn effect_lists_denials_and_deliveries() {
             denied.push(receipt.first_index);
         }
     }
-    let effect = world.json(&["containment", "effect", "1", "--tenant", TENANT]);
+    let effect = world.json(&["contain", "effect", "1", "--tenant", TENANT]);
     assert_eq!(
         (&effect["verdicts"], &effect["allowed"]),
         (&json!({ "DENY": "2" }), &json!([]))
@@ -755,11 +755,18 @@ async fn effect_lists_denials_and_deliveries() {
         "delivered"
     );
 
-    let outlets = world.json(&["outlet", "list", "--tenant", TENANT]);
+    let outlets = world.json(&["cluster", "outlet", "list", "--tenant", TENANT]);
     assert_eq!(outlets["outlets"][0]["last"]["outlet_id"], "idp");
     assert_eq!(outlets["outlets"][0]["nodes"].as_array().unwrap().len(), 3);
     for selection in [["idp", "--tenant"], ["--containment=1", "--tenant"]] {
-        let listed = world.json(&["outlet", "deliveries", selection[0], selection[1], TENANT]);
+        let listed = world.json(&[
+            "cluster",
+            "outlet",
+            "deliveries",
+            selection[0],
+            selection[1],
+            TENANT,
+        ]);
         assert_eq!(
             listed["deliveries"].as_array().unwrap().len(),
             1,

@@ -107,7 +107,8 @@ impl Guarded {
     async fn unresolved(&self, expected: usize) {
         let until = Instant::now() + TIMEOUT;
         let count = || {
-            self.world.json(&["unresolved", "--tenant", TENANT])["intents"]
+            self.world
+                .json(&["review", "unresolved", "--tenant", TENANT])["intents"]
                 .as_array()
                 .unwrap()
                 .len()
@@ -356,6 +357,7 @@ async fn another_process_can_report_by_permit() {
     };
     let ask = |tool| {
         proofline(&[
+            "event",
             "propose",
             "--session",
             "run-44",
@@ -376,13 +378,15 @@ async fn another_process_can_report_by_permit() {
     guarded.unresolved(1).await;
     let permit = said["permit"].as_str().unwrap();
     assert!(
-        proofline(&["outcome", permit, "succeeded"])
+        proofline(&["event", "outcome", permit, "succeeded"])
             .status
             .success()
     );
     guarded.unresolved(0).await;
     assert_eq!(
-        proofline(&["outcome", permit, "failed"]).status.code(),
+        proofline(&["event", "outcome", permit, "failed"])
+            .status
+            .code(),
         Some(1),
         "it has an outcome"
     );

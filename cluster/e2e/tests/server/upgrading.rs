@@ -25,7 +25,7 @@ async fn upgrade_needs_two_registrars_and_all_members() {
     let mut gateway = world.collector("gateway").await;
     world.append_through(&mut gateway, &[0]).await;
     expect(
-        &world.run("admin", &["status"]),
+        &world.run("admin", &["cluster", "status"]),
         0,
         "apply version   1; every answering node supports 6",
     );
@@ -57,6 +57,7 @@ async fn upgrade_needs_two_registrars_and_all_members() {
 
     let signers = ["alice", "bob"].map(|name| world.signer(name));
     let upgrade = [
+        "cluster",
         "upgrade",
         "--yes",
         "--signer",
@@ -69,7 +70,11 @@ async fn upgrade_needs_two_registrars_and_all_members() {
         expect(&world.run("admin", &arguments), 2, advice);
     }
     expect(&world.run("admin", &upgrade), 0, "proven in the tree");
-    expect(&world.run("admin", &["status"]), 0, "apply version   6\n");
+    expect(
+        &world.run("admin", &["cluster", "status"]),
+        0,
+        "apply version   6\n",
+    );
     let again = world
         .command(&["alice", "bob"], raise(6))
         .await
@@ -77,11 +82,15 @@ async fn upgrade_needs_two_registrars_and_all_members() {
     assert_eq!(reason(&again), "ALREADY_DONE");
     world.append_through(&mut gateway, &[0, 1, 2]).await;
     // What is new is in the log from here on, and everything before replays as it was.
-    expect(&world.run("admin", &["replay"]), 0, "");
+    expect(&world.run("admin", &["evidence", "replay"]), 0, "");
     world.cluster.stop_all().await.unwrap();
     world.cluster.start_all().await.unwrap();
     world.append_through(&mut gateway, &[0, 1, 2]).await;
-    expect(&world.run("admin", &["status"]), 0, "apply version   6\n");
+    expect(
+        &world.run("admin", &["cluster", "status"]),
+        0,
+        "apply version   6\n",
+    );
 }
 
 /// Entries that say who did something, by kind.

@@ -203,13 +203,13 @@ async fn appended_until_witnessed(it: &Witnessed, gateway: &mut Collector, place
 async fn log_ends_only_if_witness_knows_next_key() {
     let mut it = Witnessed::found().await;
     let admin = |line: &str| it.world.run("admin", &line.split(' ').collect::<Vec<_>>());
-    let prepared = admin("log prepare --output json");
+    let prepared = admin("cluster logs prepare --output json");
     expect(&prepared, 7, "");
     let prepared: serde_json::Value = serde_json::from_slice(&prepared.stdout).unwrap();
     let [key, verifier_key] =
         ["log_key", "verifier_key"].map(|name| prepared[name].as_str().unwrap());
     let end = format!(
-        "log end --reason year --log-key {key} --signer alice=keys/alice.key.pem --signer \
+        "cluster logs end --reason year --log-key {key} --signer alice=keys/alice.key.pem --signer \
          bob=keys/bob.key.pem"
     );
     expect(&admin(&end), 1, "give each witness the verifier key");
@@ -225,7 +225,11 @@ async fn log_ends_only_if_witness_knows_next_key() {
     .unwrap();
     it.witness = Some(Process::start(&policy, &it.directory, &listen));
     expect(&admin(&end), 0, "log 1 has begun");
-    expect(&admin("checkpoint --out next.checkpoint"), 0, "log-1-");
+    expect(
+        &admin("evidence checkpoint --out next.checkpoint"),
+        0,
+        "log-1-",
+    );
     let note = std::fs::read(it.world.plan().root.join("next.checkpoint")).unwrap();
     Policy::parse(&std::fs::read(policy).unwrap())
         .unwrap()

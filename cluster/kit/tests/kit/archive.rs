@@ -56,7 +56,14 @@ impl Auditor {
     fn check(&self) -> Output {
         self.run(
             "proofline",
-            &["archive-check", "archive", "--policy", "policy.txt"],
+            &[
+                "evidence",
+                "archive",
+                "check",
+                "archive",
+                "--policy",
+                "policy.txt",
+            ],
         )
     }
 }
@@ -97,7 +104,7 @@ async fn receipt_needs_a_checkpoint_to_be_proven() {
     let bound = [&alone[..], &["--consistent-with", "7.checkpoint"]].concat();
     for (program, first) in [
         ("proofline-verify", &[][..]),
-        ("proofline", &["verify"][..]),
+        ("proofline", &["evidence", "verify"][..]),
     ] {
         let verify = |arguments: &[&str]| auditor.run(program, &[first, arguments].concat());
         expect(
@@ -138,7 +145,14 @@ async fn archive_grows_and_names_altered_files() {
     expect(&auditor.check(), VERIFIED, "VERIFIED");
     let replayed = auditor.run(
         "proofline",
-        &["replay", "--archive", "archive", "--policy", "policy.txt"],
+        &[
+            "evidence",
+            "replay",
+            "--archive",
+            "archive",
+            "--policy",
+            "policy.txt",
+        ],
     );
     expect(
         &replayed,

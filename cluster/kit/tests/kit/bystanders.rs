@@ -66,7 +66,7 @@ fn exported(kit: &Kit, scope: &[&str]) -> Vec<&'static str> {
         ]
         .concat(),
     );
-    kit.text(&["verify", &file]);
+    kit.text(&["evidence", "verify", &file]);
 
     let members = AuditFile::read(Path::new(&file)).members;
     let bytes: Vec<u8> = members.into_values().flatten().collect();

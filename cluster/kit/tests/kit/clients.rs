@@ -3,13 +3,10 @@
 use std::fs;
 
 use proofline_cluster::{
-    TENANT,
     authority::{Authority, Validity},
     spiffe,
 };
-use proofline_kit::{
-    Kit, REGISTRARS, channel, eventually, expect, prelude::*, status::reason, told,
-};
+use proofline_kit::{Kit, channel, eventually, expect, prelude::*, status::reason};
 use proofline_node::api::access::Rpc;
 use proofline_proto::{
     DESCRIPTORS,
@@ -271,41 +268,6 @@ async fn status_warns_until_a_renewal_can_be_fetched() {
     call(old.channel(), members).await.unwrap();
     assert_eq!(warnings(), [""; 0]);
     assert_eq!(kit.metric(0, problem).await, 0);
-}
-
-#[tokio::test]
-async fn activation_names_the_relays_that_may_not_parse_it() {
-    let kit = Kit::start();
-    kit.collector("old-relay").await;
-    kit.collector("gateway").await;
-    let request = v1::GetRulesRequest {
-        collector_id: "old-relay".to_owned(),
-        ..Default::default()
-    };
-    kit.control(0, "old-relay")
-        .get_rules(request)
-        .await
-        .unwrap();
-
-    let rules = kit.write("own.cedar", proofline_kit::inputs::RULES);
-    let activate = |map: &str| {
-        let map = kit.write("shop.toml", map);
-        let line =
-            format!("rules activate {rules} --tools {map} --yes --reason {TENANT} {REGISTRARS}");
-        let activated = kit.typed("admin", &line);
-        expect(&activated, 0, "");
-        told(&activated)
-    };
-    let plain = activate("[tool.refund]\ntier = 'write'");
-    assert!(!plain.contains("old-relay"), "{plain}");
-
-    let later = activate("works_on_main = ['~/notes']");
-    assert!(later.contains("may not parse the tool maps"), "{later}");
-    assert!(
-        later.contains("old-relay (collector): release not told"),
-        "{later}"
-    );
-    assert!(!later.contains("gateway"), "{later}");
 }
 
 #[test]

@@ -124,7 +124,7 @@ async fn alert_to_evidence_takes_eight_commands() {
     let first = append(&kit, &mut gateway, &at_night).await.first_index;
 
     let rita = Responder::of(&kit).await;
-    let contained = rita.asks("containment list");
+    let contained = rita.asks("contain list");
     let alert = &contained["containments"][0];
     assert_eq!(
         (&alert["containment_id"], &alert["reason"]),
@@ -147,7 +147,7 @@ async fn alert_to_evidence_takes_eight_commands() {
         "{rejected:?}"
     );
 
-    let effect = rita.types("containment effect 1");
+    let effect = rita.types("contain effect 1");
     let went_on = format!(
         "2 calls ran although they were denied, the first by entry {} (export \
          crm://night/export)\n",

@@ -10,13 +10,13 @@ use prost::Message as _;
 #[test]
 fn signing_needs_consent_and_matching_ledger() {
     let kit = Kit::start();
-    let begin =
-        "node retire 1 --reason trial --signer alice=keys/alice.key.pem --sign-to retire.command";
+    let begin = "cluster node retire 1 --reason trial --signer alice=keys/alice.key.pem --sign-to retire.command";
     expect(&kit.typed("admin", begin), 0, "");
     let before = fs::read(kit.path("retire.command")).unwrap();
 
     // No terminal, and no --yes.
     let unasked = kit.output(program("proofline").args([
+        "access",
         "command",
         "sign",
         "retire.command",
@@ -35,7 +35,7 @@ fn signing_needs_consent_and_matching_ledger() {
         profile.replace("proofline.local/agents", "elsewhere.example/agents"),
     )
     .unwrap();
-    let refused = kit.typed("elsewhere", "command submit retire.command");
+    let refused = kit.typed("elsewhere", "access command submit retire.command");
     assert!(
         !refused.status.success() && told(&refused).contains("elsewhere.example"),
         "{}",
@@ -59,7 +59,7 @@ fn genesis_from_public_keys_matches_cluster() {
     .unwrap();
     expect(
         &program("proofline")
-            .args(["genesis", "create"])
+            .args(["cluster", "genesis", "create"])
             .arg(&file)
             .arg("--out")
             .arg(&out)
@@ -74,7 +74,7 @@ fn genesis_from_public_keys_matches_cluster() {
     assert_eq!(fs::read(&policy).unwrap(), fs::read(plan.policy()).unwrap());
     expect(
         &program("proofline")
-            .args(["genesis", "show"])
+            .args(["cluster", "genesis", "show"])
             .arg(&out)
             .output()
             .unwrap(),

@@ -260,7 +260,7 @@ async fn people_see_why_an_answer_is_short(kit: &Kit, gateway: &mut Collector) {
 
     let tail = kit.run(
         "admin",
-        &["tail", "--once", "--from", "0", "--verdict", "deny"],
+        &["log", "tail", "--once", "--from", "0", "--verdict", "deny"],
     );
     let denials = String::from_utf8_lossy(&tail.stdout).into_owned();
     assert!(

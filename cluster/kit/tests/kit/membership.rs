@@ -124,10 +124,6 @@ async fn peer_api_serves_only_members() {
             .await
             .map(drop),
         stranger
-            .store_payload(peer::HeldPayload::default())
-            .await
-            .map(drop),
-        stranger
             .fetch_payload(peer::PayloadPlace::default())
             .await
             .map(drop),

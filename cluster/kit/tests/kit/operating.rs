@@ -126,17 +126,8 @@ fn release_checks_tenant_and_flags_bad_incident() {
 
     let release = |id: &str, tenant: &str| {
         ask(&[
-            "containment",
-            "release",
-            id,
-            "--tenant",
-            tenant,
-            "--reason",
-            "over",
-            "--signer",
-            &rita,
-            "--signer",
-            &sam,
+            "contain", "release", id, "--tenant", tenant, "--reason", "over", "--signer", &rita,
+            "--signer", &sam,
         ])
     };
     expect(
@@ -145,7 +136,7 @@ fn release_checks_tenant_and_flags_bad_incident() {
         "no answering node knows containment 1 of tenant another",
     );
     expect(
-        &ask(&["containment", "list", "--tenant", TENANT]),
+        &ask(&["contain", "list", "--tenant", TENANT]),
         DONE,
         "tok-1",
     );
@@ -160,7 +151,7 @@ fn release_checks_tenant_and_flags_bad_incident() {
         "{}",
         told(&lifted)
     );
-    let left = told(&ask(&["containment", "list", "--tenant", TENANT]));
+    let left = told(&ask(&["contain", "list", "--tenant", TENANT]));
     assert!(!left.contains("tok-1") && left.contains("tok-2"), "{left}");
 
     // One over all tenants is in the list of each, and no single one lifts it.
@@ -212,14 +203,14 @@ async fn remembered_checkpoint_detects_a_fork() {
     let ask = |kit: &Kit, arguments: &[&str]| {
         kit.run("admin", &[&["--held", "held.json"], arguments].concat())
     };
-    expect(&ask(&kit, &["checkpoint"]), DONE, "cosigned by");
-    let shown = ask(&kit, &["tail", "--from", "0", "--once"]);
+    expect(&ask(&kit, &["evidence", "checkpoint"]), DONE, "cosigned by");
+    let shown = ask(&kit, &["log", "tail", "--from", "0", "--once"]);
     assert!(
         String::from_utf8(shown.stdout).unwrap().lines().count() as u64 >= size,
         "each entry is a line"
     );
     expect(
-        &ask(&kit, &["tail", "--once", "--session", "nope"]),
+        &ask(&kit, &["log", "tail", "--once", "--session", "nope"]),
         DONE,
         "no entry of session nope",
     );
@@ -235,10 +226,18 @@ async fn remembered_checkpoint_detects_a_fork() {
     }
     kit.publish();
     for asked in [
-        &["checkpoint"][..],
-        &["prove", "--index", "1", "--out", "1.tlog-proof"],
-        &["prove", "--receipt", "1", "--out", "1.cose-receipt"],
+        &["evidence", "checkpoint"][..],
+        &["evidence", "prove", "--index", "1", "--out", "1.tlog-proof"],
         &[
+            "evidence",
+            "prove",
+            "--receipt",
+            "1",
+            "--out",
+            "1.cose-receipt",
+        ],
+        &[
+            "evidence",
             "prove",
             "--session",
             "s",
@@ -248,6 +247,7 @@ async fn remembered_checkpoint_detects_a_fork() {
             "s.session-evidence",
         ],
         &[
+            "evidence",
             "prove",
             "--session",
             "s",
@@ -268,7 +268,7 @@ async fn remembered_checkpoint_detects_a_fork() {
             "--out",
             "s.evidence.zip",
         ],
-        &["tail", "--from", "0", "--once"],
+        &["log", "tail", "--from", "0", "--once"],
     ] {
         expect(&ask(&kit, asked), PROVEN_WRONG, "THE LOG WAS REWRITTEN");
     }
@@ -288,6 +288,7 @@ async fn out_of_scope_event_is_refused_before_sending() {
     fs::write(kit.plan().root.join("event.jsonl"), event).unwrap();
     let append = |tenant: &str, more: &[&str]| {
         let given = [
+            "event",
             "append",
             "event.jsonl",
             "--tenant",
@@ -326,7 +327,7 @@ const PROVEN_WRONG: i32 = 3;
 #[test]
 fn permissions_are_listed() {
     let kit = Kit::start();
-    let operators = kit.run("admin", &["operator", "list"]);
+    let operators = kit.run("admin", &["access", "operator", "list"]);
     expect(&operators, 0, "alice");
     assert!(
         told(&operators).contains("responder"),
@@ -334,7 +335,7 @@ fn permissions_are_listed() {
         told(&operators)
     );
     expect(
-        &kit.run("admin", &["role", "list"]),
+        &kit.run("admin", &["access", "role", "list"]),
         0,
         "spiffe://proofline.local/auditor",
     );

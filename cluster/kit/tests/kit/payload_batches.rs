@@ -159,7 +159,7 @@ async fn before_version_3_only_batch_export_works() {
         "needs apply version 3",
     );
     expect(
-        &kit.run("admin", &["status"]),
+        &kit.run("admin", &["cluster", "status"]),
         0,
         "tenant acme stores content without a retention",
     );
@@ -172,7 +172,7 @@ async fn before_version_3_only_batch_export_works() {
         0,
         "",
     );
-    assert!(!told(&kit.run("admin", &["status"])).contains("retention"));
+    assert!(!told(&kit.run("admin", &["cluster", "status"])).contains("retention"));
 }
 
 #[tokio::test]

@@ -464,7 +464,7 @@ async fn cli_proves_erasure_end_to_end() {
     let (code, said) = proofline(
         &kit,
         "auditor",
-        &["payload", "erasure", "--tenant", TENANT, "--subject", "u-1"],
+        &["payload", "status", "--tenant", TENANT, "--subject", "u-1"],
     );
     assert!(
         code == 0
@@ -496,6 +496,7 @@ async fn cli_proves_erasure_end_to_end() {
     }
 
     let set = [
+        "payload",
         "retention",
         "set",
         "0",
@@ -513,7 +514,11 @@ async fn cli_proves_erasure_end_to_end() {
         code != 0 && said.contains("BELOW_RETENTION_FLOOR"),
         "{said}"
     );
-    let (code, said) = proofline(&kit, "auditor", &["retention", "show", "--tenant", TENANT]);
+    let (code, said) = proofline(
+        &kit,
+        "auditor",
+        &["payload", "retention", "show", "--tenant", TENANT],
+    );
     assert!(
         code == 0 && said.contains(" 1 day\n") && said.contains("nothing is deleted by age"),
         "{said}"

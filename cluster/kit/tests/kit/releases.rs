@@ -24,6 +24,7 @@ fn assert_reads_what_was_written(kit: &Kit) {
     assert_eq!(kit.session("suspended")["session"]["contained"], "yes");
     kit.json(&["evidence", "replay"]);
     kit.json(&[
+        "evidence",
         "verify",
         &kit.path("open.evidence.zip"),
         "--policy",

@@ -1218,14 +1218,14 @@ fn an_auditor_works(kit: &Kit, event: u64) {
         expect(&ask(question, TENANT), DONE, "");
     }
     expect(
-        &kit.run("tenant-auditor", &["entry", &event.to_string()]),
+        &kit.run("tenant-auditor", &["log", "show", &event.to_string()]),
         DONE,
         "agent-1",
     );
 
     // A collector is one tenant's, and so is what it sent. Rules judge everybody.
     let own = |arguments: &[&str]| kit.run("tenant-auditor", arguments);
-    let collectors = own(&["collector", "list", "--tenant", TENANT]);
+    let collectors = own(&["access", "collector", "list", "--tenant", TENANT]);
     expect(&collectors, DONE, "gateway");
     assert!(
         !told(&collectors).contains("elsewhere"),
@@ -1253,7 +1253,10 @@ fn an_auditor_works(kit: &Kit, event: u64) {
             "AUDITOR or RESPONDER for the tenant that this belongs to",
         );
     }
-    for closed in [&["review", "coverage"][..], &["collector", "list"]] {
+    for closed in [
+        &["review", "coverage"][..],
+        &["access", "collector", "list"],
+    ] {
         expect(&own(closed), DENIED, "for all tenants");
     }
 
@@ -1274,7 +1277,7 @@ async fn a_responder_works(kit: &Kit) {
     let signed = ["--reason", "a test", "--signer", &rita, "--signer", &sam];
     let act = |arguments: &[&str]| kit.run("tenant-responder", &[arguments, &signed].concat());
     expect(
-        &kit.run("tenant-responder", &["entry", "0"]),
+        &kit.run("tenant-responder", &["log", "show", "0"]),
         DENIED,
         "LACKS_ROLE",
     );
@@ -1341,9 +1344,13 @@ async fn a_responder_works(kit: &Kit) {
             assert!(!refused.message().contains("other"), "{refused:?}");
         }
     }
-    expect(&act(&["hold", "release", "1"]), DONE, "committed as entry");
     expect(
-        &act(&["containment", "release", "1", "--tenant", TENANT]),
+        &act(&["payload", "hold", "release", "1"]),
+        DONE,
+        "committed as entry",
+    );
+    expect(
+        &act(&["contain", "release", "1", "--tenant", TENANT]),
         DONE,
         "containment 1 released",
     );

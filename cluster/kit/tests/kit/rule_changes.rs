@@ -107,9 +107,9 @@ fn second_signer_sees_the_removal_or_that_it_is_unchecked() {
     expect(&kit.typed("admin", first), 0, "no-drop, payroll, refunds");
     fs::copy(kit.path("a"), kit.path("b")).unwrap();
 
-    let second = |file| format!("command sign {file} --signer bob=keys/bob.key.pem --yes");
+    let second = |file| format!("access command sign {file} --signer bob=keys/bob.key.pem --yes");
     expect(
-        &kit.typed("admin", "command show a"),
+        &kit.typed("admin", "access command show a"),
         0,
         "no-drop, payroll, refunds",
     );

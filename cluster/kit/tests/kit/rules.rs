@@ -92,15 +92,15 @@ async fn activated_rules_decide_proposals() {
         "the session is revoked"
     );
 
-    let list = kit.json(&["containment", "list", "--tenant", TENANT]);
+    let list = kit.json(&["contain", "list", "--tenant", TENANT]);
     assert_eq!(list["containments"][0]["reason"], "rule drops");
     assert_eq!(
         list["containments"][0]["cause_index"],
         dropped.index.to_string()
     );
-    let holds = kit.json(&["hold", "list", "--tenant", TENANT]);
+    let holds = kit.json(&["payload", "hold", "list", "--tenant", TENANT]);
     assert_eq!(holds["holds"][0]["matter"], "containment 1");
-    let replayed = kit.json(&["replay"]);
+    let replayed = kit.json(&["evidence", "replay"]);
     assert_eq!(replayed["divergence"], Value::Null);
 }
 
@@ -142,6 +142,7 @@ async fn decision_facts_match_the_entry_commitment() {
     );
     let (file, policy) = (kit.plan().root.join("one.decision"), kit.plan().policy());
     kit.json(&[
+        "evidence",
         "decision",
         "export",
         &denied.index.to_string(),
@@ -149,6 +150,7 @@ async fn decision_facts_match_the_entry_commitment() {
         file.to_str().unwrap(),
     ]);
     let again = kit.json(&[
+        "evidence",
         "decision",
         "check",
         file.to_str().unwrap(),
@@ -164,6 +166,7 @@ async fn decision_facts_match_the_entry_commitment() {
         .replace("resource_delete", "resource_write");
     fs::write(&file, forged).unwrap();
     let wrong = kit.proofline(&[
+        "evidence",
         "decision",
         "check",
         file.to_str().unwrap(),
@@ -353,7 +356,7 @@ async fn withdrawn_approval_blocks_and_lists_paginate() {
         ["s-4", "s-5"]
     );
     assert_eq!(
-        kit.json(&["unresolved", "--tenant", "*"])["intents"]
+        kit.json(&["review", "unresolved", "--tenant", "*"])["intents"]
             .as_array()
             .unwrap()
             .len(),
@@ -383,7 +386,7 @@ async fn changed_tool_drifts_until_accepted() {
         kit.propose(0, &mut gateway, call(2)).await.verdict(),
         v1::Verdict::Deny
     );
-    let drifted = kit.json(&["tool", "list", "--tenant", TENANT, "--drifted"]);
+    let drifted = kit.json(&["agent", "tool", "list", "--tenant", TENANT, "--drifted"]);
     let newest = drifted["tools"][0]["newest_sha256"].as_str().unwrap();
     assert_eq!(
         (&drifted["tools"][0]["tool_name"], newest),
@@ -416,9 +419,9 @@ async fn changed_tool_drifts_until_accepted() {
             "{digest}"
         );
     }
-    let none = kit.json(&["tool", "list", "--tenant", TENANT, "--drifted"]);
+    let none = kit.json(&["agent", "tool", "list", "--tenant", TENANT, "--drifted"]);
     assert_eq!(none["tools"].as_array().unwrap().len(), 0);
-    assert_eq!(kit.json(&["replay"])["divergence"], Value::Null);
+    assert_eq!(kit.json(&["evidence", "replay"])["divergence"], Value::Null);
 }
 
 #[tokio::test]

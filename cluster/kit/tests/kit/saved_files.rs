@@ -20,7 +20,14 @@ fn saved_forms(text: &str) -> [Vec<u8>; 4] {
 #[test]
 fn proof_policy_and_profile_work_as_editors_save_them() {
     let kit = Kit::start();
-    kit.text(&["prove", "--index", "0", "--out", &kit.path("0.tlog-proof")]);
+    kit.text(&[
+        "evidence",
+        "prove",
+        "--index",
+        "0",
+        "--out",
+        &kit.path("0.tlog-proof"),
+    ]);
     let verify =
         || kit.output(program("proofline-verify").args(["0.tlog-proof", "--policy", "policy.txt"]));
 
@@ -29,7 +36,7 @@ fn proof_policy_and_profile_work_as_editors_save_them() {
         for saved in saved_forms(&fs::read_to_string(&path).unwrap()) {
             fs::write(&path, saved).unwrap();
             expect(&verify(), 0, "VERIFIED");
-            kit.text(&["verify", &kit.path("0.tlog-proof")]);
+            kit.text(&["evidence", "verify", &kit.path("0.tlog-proof")]);
         }
     }
 }
@@ -57,9 +64,9 @@ async fn backup_replays_like_its_archive_and_unlisted_logs_are_an_error() {
     fs::copy(kit.path("policy.txt"), kit.path("first.policy")).unwrap();
     kit.end_log();
     for line in [
-        "node policy --out all.policy",
-        "backup backup",
-        "backup backup --to-archive tiles --policy all.policy",
+        "cluster trust-policy --out all.policy",
+        "cluster backup backup",
+        "cluster backup backup --to-archive tiles --policy all.policy",
     ] {
         expect(&kit.typed("auditor", line), 0, "");
     }
@@ -67,7 +74,7 @@ async fn backup_replays_like_its_archive_and_unlisted_logs_are_an_error() {
     let replay = |archive, policy| {
         kit.typed(
             "auditor",
-            &format!("replay -o json --archive {archive} --policy {policy}"),
+            &format!("evidence replay -o json --archive {archive} --policy {policy}"),
         )
     };
     let expected = String::from_utf8(replay("tiles", "all.policy").stdout).unwrap();
@@ -76,7 +83,7 @@ async fn backup_replays_like_its_archive_and_unlisted_logs_are_an_error() {
         expect(
             &kit.typed(
                 "auditor",
-                &format!("archive-check {path} --policy all.policy"),
+                &format!("evidence archive check {path} --policy all.policy"),
             ),
             0,
             "",

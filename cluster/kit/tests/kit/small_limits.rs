@@ -24,7 +24,7 @@ async fn containment_is_incomplete(mut kit: Kit) -> bool {
         "rita",
         &["contain", "suspend", "s", "--with-identities", "--reason=x"],
     );
-    kit.text(&["replay"]);
+    kit.text(&["evidence", "replay"]);
 
     kit.entries().iter().any(|entry| {
         matches!(&entry.body, Some(v1::entry_core::Body::Containment(change)) if change.incomplete)

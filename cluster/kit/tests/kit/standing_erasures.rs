@@ -107,7 +107,7 @@ async fn release_erases_the_older_payloads_and_keeps_the_newer() {
     let verified = it.kit.text(&["evidence", "verify", &file]);
     assert!(verified.contains("erased at index"), "{verified}");
     interop::assert_verifies(&it.kit, "verify_evidence.py", "s.zip", "complete");
-    it.kit.text(&["replay"]);
+    it.kit.text(&["evidence", "replay"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -249,7 +249,7 @@ async fn evidence_has_every_call_of_its_period() {
 
     let newest = timeline.kit.entries().last().unwrap().committed_unix_ns;
     assert!(newest <= timeline.true_time());
-    timeline.kit.text(&["status"]);
+    timeline.kit.text(&["cluster", "status"]);
     timeline.kit.text(&["evidence", "replay"]);
 }
 
@@ -368,7 +368,7 @@ async fn version_3_can_contain_then_upgrade_and_repair() {
     timeline.verdict("unanswered", "refund").await;
     timeline.correct_clock();
 
-    let status = timeline.kit.proofline(&["status"]);
+    let status = timeline.kit.proofline(&["cluster", "status"]);
     assert!(
         status.exit_code == 7 && status.stdout.contains("100 days ahead"),
         "{status:?}"
@@ -492,7 +492,7 @@ async fn wrong_clock_does_not_shorten_retention() {
     assert!(
         timeline
             .kit
-            .text(&["status"])
+            .text(&["cluster", "status"])
             .contains("Retention counts them in")
     );
 

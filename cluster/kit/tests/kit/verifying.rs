@@ -46,7 +46,12 @@ fn cli_verify_matches_the_verifier() {
     let files = files();
     for (of_verifier, of_command_line) in [("human", "table"), ("json", "json")] {
         let verifier = run("proofline-verify", &[], &files, of_verifier);
-        let command_line = run("proofline", &["verify"], &files, of_command_line);
+        let command_line = run(
+            "proofline",
+            &["evidence", "verify"],
+            &files,
+            of_command_line,
+        );
         assert_eq!(
             String::from_utf8_lossy(&command_line.stdout),
             String::from_utf8_lossy(&verifier.stdout)

@@ -5,9 +5,8 @@ use std::{collections::BTreeMap, path::Path, process::Command};
 use anyhow::{Context as _, Result, ensure};
 use proofline_cluster::Binaries;
 use regex::Regex;
-use syn::Expr;
 
-use crate::{markdown, repository::Repository, source};
+use crate::markdown;
 
 const PROGRAMS: [&str; 7] = [
     "proofline",
@@ -146,31 +145,4 @@ fn subcommands(help: &str) -> Vec<String> {
         .filter(|name| !["", "help"].contains(name))
         .map(str::to_owned)
         .collect()
-}
-
-/// Lists the pairs of the constant `RENAMED`.
-pub(super) fn old_names(repository: &Repository, file: &str) -> Result<String> {
-    let constant = source::constants(repository, file)?
-        .into_iter()
-        .find(|constant| constant.ident == "RENAMED")
-        .context("no RENAMED")?;
-    let row = |pair: &Expr| {
-        let Expr::Tuple(pair) = pair else { return None };
-        let names: Option<Vec<_>> = pair
-            .elems
-            .iter()
-            .map(|name| Some(format!("`proofline {}`", source::string(name)?)))
-            .collect();
-        names?.try_into().ok()
-    };
-    let rows = match &*constant.expr {
-        Expr::Reference(slice) if let Expr::Array(pairs) = &*slice.expr => {
-            pairs.elems.iter().map(row).collect::<Option<Vec<_>>>()
-        }
-        _ => None,
-    };
-    Ok(markdown::table(
-        ["old name", "current name"],
-        rows.context("RENAMED is not a slice of pairs of strings")?,
-    ))
 }

@@ -6,7 +6,6 @@ use openraft::{Config, SnapshotPolicy, async_runtime::WatchReceiver as _};
 use proofline_node::raft::{
     check_quorum::step_down_without_quorum,
     clock_guard::{ClockStatus, ClockVerdict},
-    elections,
     inbox::{SubmissionError, SubmissionResult, inbox},
     leadership::{self, Leadership},
     proposer::{ProposalGates, propose},
@@ -91,10 +90,7 @@ async fn start_on(world: &Arc<SimulationWorld>, node: u64) -> Result<(), String>
         leads,
         shutdown.clone(),
     ));
-    tokio::spawn(elections::campaign_after_yielding(
-        raft.clone(),
-        shutdown.clone(),
-    ));
+
     tokio::spawn(step_down_without_quorum(raft.clone(), shutdown.clone()));
     let (inbox, outbox) = inbox();
     // The guard itself asks over gRPC, and is not simulated: clocks are off by what it lets pass.

@@ -60,7 +60,7 @@ async fn followers_contradict_unapplied_revocation() {
         .logged(HONEST, "this node and the leader do not agree on the log")
         .await;
     world
-        .ask(HONEST, &["status"])
+        .ask(HONEST, &["cluster", "status"])
         .expect(3, "DIVERGED: node-1 differs from node-2, node-3");
     world
         .append(HONEST, "run-1", &["pay again"])
@@ -71,7 +71,7 @@ async fn followers_contradict_unapplied_revocation() {
         .await;
     world.cluster.kill(EVIL).unwrap();
     world
-        .ask(HONEST, &["status", "-o", "json"])
+        .ask(HONEST, &["cluster", "status", "-o", "json"])
         .expect(3, r#""state": "diverged""#);
 }
 

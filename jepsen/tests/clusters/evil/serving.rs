@@ -31,11 +31,12 @@ fn questions(world: &EvilCluster) -> Vec<(&'static str, Vec<String>)> {
             .collect::<Vec<_>>()
     };
     vec![
-        ("checkpoint", of(&["checkpoint"])),
-        ("entry", of(&["entry", "5"])),
+        ("checkpoint", of(&["evidence", "checkpoint"])),
+        ("entry", of(&["log", "show", "5"])),
         (
             "prove",
             of(&[
+                "evidence",
                 "prove",
                 "--index",
                 "5",
@@ -47,6 +48,7 @@ fn questions(world: &EvilCluster) -> Vec<(&'static str, Vec<String>)> {
         (
             "session",
             of(&[
+                "evidence",
                 "prove",
                 "--session",
                 "run-1",
@@ -67,8 +69,11 @@ fn questions(world: &EvilCluster) -> Vec<(&'static str, Vec<String>)> {
                 &file("run-1.evidence.zip"),
             ]),
         ),
-        ("replay", of(&["replay"])),
-        ("archive", of(&["archive", &file("archive")])),
+        ("replay", of(&["evidence", "replay"])),
+        (
+            "archive",
+            of(&["evidence", "archive", "export", &file("archive")]),
+        ),
     ]
 }
 
@@ -137,7 +142,7 @@ async fn remembered_checkpoint_detects_a_rollback() {
     ask(&world, EVIL, "checkpoint").expect(4, "the ledger shows");
     ask(&world, EVIL, "replay").expect(4, "the answering nodes lag, or hide entries");
     // A client that queries more than one node gets the truth.
-    world.ask_all(&["checkpoint"]).expect(0, "");
+    world.ask_all(&["evidence", "checkpoint"]).expect(0, "");
 
     become_evil(&mut world, "evil-false-path").await;
     ask(&world, HONEST, "checkpoint").expect(0, "");
@@ -146,7 +151,7 @@ async fn remembered_checkpoint_detects_a_rollback() {
     world.settled().await;
     // A path that proves nothing accuses the node that gave it, and not the log.
     world
-        .ask_all(&["checkpoint"])
+        .ask_all(&["evidence", "checkpoint"])
         .expect(0, "extends the held checkpoint");
     world.accuses_nobody();
 }
@@ -154,16 +159,14 @@ async fn remembered_checkpoint_detects_a_rollback() {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_can_omit_items_from_unproven_lists() {
     let mut world = story("none").await;
-    world.ask(EVIL, &["containment", "list"]).expect(0, "run-1");
+    world.ask(EVIL, &["contain", "list"]).expect(0, "run-1");
     become_evil(&mut world, "evil-hidden-revoke").await;
     // Nothing proves that a list is whole: another node has to be asked, or the question put to the
     // lists that are committed to.
-    let hidden = world.ask(EVIL, &["containment", "list"]);
+    let hidden = world.ask(EVIL, &["contain", "list"]);
     assert!(
         hidden.code == 0 && !hidden.out.contains("run-1"),
         "{hidden:?}"
     );
-    world
-        .ask(HONEST, &["containment", "list"])
-        .expect(0, "run-1");
+    world.ask(HONEST, &["contain", "list"]).expect(0, "run-1");
 }

@@ -215,6 +215,6 @@ async fn honest_nodes_report_no_divergence() {
     world
         .suspend(HONEST, "run-7")
         .expect(0, "proven in the tree");
-    world.ask_all(&["status"]).expect(0, "ok");
+    world.ask_all(&["cluster", "status"]).expect(0, "ok");
     world.accuses_nobody();
 }

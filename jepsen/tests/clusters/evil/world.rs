@@ -242,6 +242,7 @@ impl EvilCluster {
         let key = self.path("gateway.key.pem");
         let journals = self.path("journals");
         let arguments = [
+            "event",
             "append",
             "-",
             "--vantage",
@@ -296,10 +297,14 @@ impl EvilCluster {
 
     fn register(&self) {
         let key = self.path("gateway.key.pem");
-        self.ask(HONEST, &["keys", "generate", key.to_str().unwrap()])
-            .expect(0, "");
+        self.ask(
+            HONEST,
+            &["access", "keys", "generate", key.to_str().unwrap()],
+        )
+        .expect(0, "");
         let identity = proofline_cluster::spiffe("admin");
         let arguments = [
+            "access",
             "collector",
             "register",
             COLLECTOR,

@@ -7,7 +7,6 @@
 
 mod chain;
 mod context;
-mod reached;
 mod unkeyed;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -125,14 +124,6 @@ impl<'a, S: Store> TenantRecord<'a, S> {
 
         if request.context {
             plan.add_context(record.basis.size, request, should_continue)?;
-        }
-        let reached =
-            reached::of_subjects(store, &query.tenant_id, &request.reach_of, plan.period.end)?;
-        plan.entries.extend(reached);
-        for session in &request.blocked_calls_of {
-            check_cancelled(should_continue)?;
-            let calls = chain::blocked_calls(store, &query.tenant_id, session, plan.period.end)?;
-            plan.entries.extend(calls);
         }
 
         for offset in &request.sample_offsets {

@@ -64,20 +64,6 @@ pub fn is_agent_known(store: &impl Store, tenant: &str, agent: &str) -> Result<b
     )
 }
 
-/// Returns the digest of the project that collectors of a vantage first named for a session; empty
-/// if they have named none.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
-pub fn session_project(
-    store: &impl Store,
-    tenant: &str,
-    session: &str,
-    vantage: v1::Vantage,
-) -> Result<Vec<u8>, StoreFault> {
-    Ok(session_binding_for(store, tenant, session, vantage)?.project)
-}
-
 /// Returns a session's binding, with the project that collectors of a vantage first named.
 #[doc(hidden)]
 pub fn session_binding_for(

@@ -12,8 +12,8 @@ use proofline_proto::{
         CheckCommitmentResponse, CosignRequest, CosignResponse, GetSharedKeysRequest,
         GetSharedKeysResponse, GetStatusRequest, GetStatusResponse, HeldPayload,
         InstallSnapshotResponse, ListPayloadsRequest, ListPayloadsResponse, PayloadPlace,
-        ProposeRequest, ProposeResponse, PublishedCheckpoint, SnapshotChunk, StorePayloadResponse,
-        TakeOverRequest, TakeOverResponse, VoteRequest, VoteResponse, item, peer_server::Peer,
+        ProposeRequest, ProposeResponse, PublishedCheckpoint, SnapshotChunk, TakeOverRequest,
+        TakeOverResponse, VoteRequest, VoteResponse, item, peer_server::Peer,
     },
     v1::{AcceptClockRequest, GetErasureRequest, NodeClock, NodeErasure, NodeRole, NodeStatus},
 };
@@ -221,7 +221,6 @@ grpc_service! {
         fn get_status(GetStatusRequest) -> GetStatusResponse;
         fn accept_clock(AcceptClockRequest) -> NodeClock;
         fn exchange_checkpoint(PublishedCheckpoint) -> PublishedCheckpoint;
-        fn store_payload(HeldPayload) -> StorePayloadResponse;
         fn fetch_payload(PayloadPlace) -> HeldPayload;
         fn store_payloads(StorePayloadsRequest) -> PutPayloadsResponse;
         fn fetch_payloads(FetchPayloadsRequest) -> ReadPayloadsResponse;
@@ -439,14 +438,6 @@ impl PeerService {
             checkpoint: own,
             node_id: self.0.peers.node_id(),
         })
-    }
-
-    async fn store_payload(
-        &self,
-        request: Request<HeldPayload>,
-    ) -> Result<StorePayloadResponse, Status> {
-        self.check_caller(&request, PeerCallKind::Service)?;
-        self.0.store_payload_here(request.into_inner()).await
     }
 
     async fn fetch_payload(&self, request: Request<PayloadPlace>) -> Result<HeldPayload, Status> {

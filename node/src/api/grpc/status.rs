@@ -20,8 +20,7 @@ use crate::{
     raft::inbox::{AdmissionError, SubmissionError},
 };
 
-/// The `ErrorInfo` metadata key that carries the entry index of a replayed command. Leaders of
-/// release 0.2.0 send it too.
+/// The `ErrorInfo` metadata key that carries the entry index of a replayed command.
 const REPLAYED_ENTRY: &str = "entry";
 
 /// A `COMMAND_REPLAYED` status without a valid entry index.

@@ -29,9 +29,7 @@ use super::{
 use crate::api::access::{Caller, Rpc};
 
 const PAGE_ENTRIES: usize = 500;
-const REACH_SUBJECTS_MAX: usize = 64;
 const INHERITED_PURPOSES_MAX: usize = 1_024;
-const BLOCKED_SESSIONS_MAX: usize = 64;
 
 pub(super) type TenantRecordStream =
     Pin<Box<dyn Stream<Item = Result<TenantRecordPage, Status>> + Send>>;
@@ -55,17 +53,9 @@ impl OpenLog {
                 format!("a sample has at most {SAMPLE_SIZE_MAX} offsets, and needs `activity`"),
             ));
         }
-        if request.reach_of.len() > REACH_SUBJECTS_MAX {
-            let message = format!("`reach_of` has at most {REACH_SUBJECTS_MAX} targets");
-            return Err(malformed(Reason::MalformedQuestion, message));
-        }
         if request.inherited_purposes.len() > INHERITED_PURPOSES_MAX {
             let message =
                 format!("`inherited_purposes` has at most {INHERITED_PURPOSES_MAX} purposes");
-            return Err(malformed(Reason::MalformedQuestion, message));
-        }
-        if request.blocked_calls_of.len() > BLOCKED_SESSIONS_MAX {
-            let message = format!("`blocked_calls_of` has at most {BLOCKED_SESSIONS_MAX} sessions");
             return Err(malformed(Reason::MalformedQuestion, message));
         }
         check_purpose(&request.purpose)?;

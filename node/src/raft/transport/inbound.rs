@@ -15,10 +15,7 @@ use super::{
     validation::{validate_append, validate_last_entry},
 };
 use crate::{
-    raft::{
-        handover,
-        replica::{Machine, Raft, Snapshot, start_preparing},
-    },
+    raft::replica::{Machine, Raft, Snapshot, start_preparing},
     raft_types::{EntryPayload, Group, TypeConfig, Vote},
 };
 
@@ -135,9 +132,6 @@ pub async fn request_vote(
         request.vote = Vote::new(candidate.term.max(next_term), candidate.node_id);
         raft.pre_vote(request).await?
     } else {
-        request.leadership_transfer_from = request
-            .leadership_transfer_from
-            .or(handover::given_up_vote(raft));
         raft.vote(request).await?
     };
     Ok(convert::vote_response(&response))

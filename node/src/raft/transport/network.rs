@@ -1,11 +1,4 @@
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::{
     Stream, StreamExt as _, TryStreamExt as _,
@@ -24,9 +17,10 @@ use openraft::{
 use proofline_proto::peer::{self, peer_client::PeerClient};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{Code, Response, Status, Streaming, metadata::MetadataMap, transport::Channel};
+use tonic::{Response, Status, Streaming, metadata::MetadataMap, transport::Channel};
 
 use super::{
+    TOO_OLD,
     append_stream::pipeline,
     convert::{self, AppendRange},
     reachability::Reachability,
@@ -48,6 +42,9 @@ use crate::{
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// Backoff after a call that did not reach its node. Raft's own grows beyond an election timeout.
 const BACKOFF: Duration = Duration::from_millis(100);
+
+/// The newest apply version of release 0.5.0, the first with every call between nodes.
+const PEER_APPLY_VERSION_MIN: u32 = 5;
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
@@ -100,7 +97,6 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
             reach: Arc::clone(reach),
             stream_timeout: Some(self.timeouts.quorum()),
             heartbeat_timeout: self.timeouts.lease(),
-            lacks_streams: AtomicBool::new(false),
         }
     }
 
@@ -123,8 +119,6 @@ pub struct PeerConnection {
     stream_timeout: Option<Duration>,
     /// Raft suggests one interval, but also accepts a later answer.
     heartbeat_timeout: Duration,
-    /// The node runs the first release, which has only the unary RPC. Its upgrade breaks a call.
-    lacks_streams: AtomicBool,
 }
 
 impl PeerConnection {
@@ -167,11 +161,7 @@ impl PeerConnection {
             .directories
             .request(self.target, UnboundedReceiverStream::new(appends));
 
-        let opened = client.append_stream(request).await;
-        let is_unknown = matches!(&opened, Err(status) if status.code() == Code::Unimplemented);
-        self.lacks_streams.store(is_unknown, Ordering::Relaxed);
-
-        let opened = opened?;
+        let opened = client.append_stream(request).await?;
         self.record_directory(opened.metadata()).await?;
         Ok(opened.into_inner())
     }
@@ -185,8 +175,14 @@ impl PeerConnection {
             None => {
                 let client = self.client();
                 let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
-                let status = client.get_status(peer::GetStatusRequest::default()).await?;
-                (self.target, status.into_inner().directory)
+                let response = client.get_status(peer::GetStatusRequest::default()).await?;
+                let peer::GetStatusResponse {
+                    status, directory, ..
+                } = response.into_inner();
+                if status.unwrap_or_default().apply_version_known < PEER_APPLY_VERSION_MIN {
+                    return Err(Status::failed_precondition(TOO_OLD));
+                }
+                (self.target, directory)
             }
         };
 
@@ -226,10 +222,6 @@ impl PeerConnection {
         let announced = Announcement::from_metadata(response.metadata());
         let ids = announced.into_iter().flat_map(|it| it.others);
         Ok(self.directories.learn(ids).await?)
-    }
-
-    fn has_streams(&self) -> bool {
-        !self.lacks_streams.load(Ordering::Relaxed)
     }
 
     async fn request_vote(
@@ -279,7 +271,7 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
     ) -> RpcResult<AppendResult<TypeConfig>> {
         let timeout = self.stream_timeout.unwrap_or(self.heartbeat_timeout);
         let result = self.append(rpc, timeout).await;
-        *self.lacks_streams.get_mut() &= result.is_ok();
+
         self.note(&result);
         result
     }
@@ -292,7 +284,7 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
-        let Some(timeout) = self.stream_timeout.filter(|_| self.has_streams()) else {
+        let Some(timeout) = self.stream_timeout else {
             return stream_append_sequential(self, appends, option);
         };
 
@@ -326,8 +318,7 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         self.request_vote(request, &option).await
     }
 
-    /// Calls only the successor, because any node of a release up to 0.3.0 would campaign. The other
-    /// voters learn of the transfer from its request for a vote.
+    /// Calls only the successor. The other voters learn of the transfer from its request for a vote.
     async fn transfer_leader(
         &mut self,
         rpc: TransferLeaderRequest<TypeConfig>,

@@ -95,22 +95,10 @@ pub enum BundleContents<'a> {
     Record(Box<ProvenRecord<'a>>),
 }
 
-/// Checks an `.evidence.zip` file. It passes each page of an answer to a callback as soon as that
-/// is verified; trust the pages only if every check passes.
-#[must_use]
-pub fn check_bundle<'a>(
-    file: &'a [u8],
-    policy: &Policy,
-    held: Option<&HeldCheckpoint>,
-    on_page: &mut dyn FnMut(&VerifiedPage),
-) -> Checked<ProvenBundle<'a>> {
-    let (checklist, proven) = check_bundle_with_walk(file, policy, held, on_page);
-    (checklist, proven.map(|(bundle, _)| bundle))
-}
-
-/// Like [`check_bundle`], and also returns the file's walk.
+/// Checks an `.evidence.zip` file, and returns it with its walk. It passes each page of an answer to a
+/// callback as soon as that is verified; trust the pages only if every check passes.
 #[doc(hidden)]
-pub fn check_bundle_with_walk<'a>(
+pub fn check_bundle<'a>(
     file: &'a [u8],
     policy: &Policy,
     held: Option<&HeldCheckpoint>,

@@ -42,7 +42,7 @@ pub(crate) enum OperatorCommand {
         passkey: PasskeyArguments,
         /// This person's subject in events, or their e-mail address; operators cannot approve their
         /// own requests
-        #[arg(long = "person", alias = "subject", default_value = "")]
+        #[arg(long = "person", default_value = "")]
         subject: String,
         /// Tenant whose key gives the pseudonym of an address. With --passkey: a tenant that it may
         /// sign for, repeatable

@@ -4,7 +4,6 @@ mod preflight;
 
 use anyhow::Result;
 use clap::Args;
-use proofline_client::{CallError, CommandError, Reason};
 use proofline_ledger::limits::{APPLY_VERSION, APPLY_VERSION_FINAL};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::escape;
@@ -78,18 +77,5 @@ pub(super) async fn run(
         to,
         reason: arguments.reason,
     });
-    submit(action, &arguments.signing, connection)
-        .await
-        .map_err(|error| match error.downcast_ref() {
-            // The first release cannot decode this command.
-            Some(CommandError::Call(CallError::Refused(refusal)))
-                if refusal.reason == Reason::Malformed && refusal.message.contains("canonical") =>
-            {
-                error.context(
-                    "the leader runs a release that does not know this command: upgrade the nodes \
-                     first",
-                )
-            }
-            _ => error,
-        })
+    submit(action, &arguments.signing, connection).await
 }

@@ -61,7 +61,7 @@ pub(super) async fn run(
             )
             .await
         }
-        ImportCommand::Audit(arguments) | ImportCommand::Ocsf(arguments) => {
+        ImportCommand::Audit(arguments) => {
             import::<audit::AuditReader>(
                 &arguments,
                 &arguments.common,

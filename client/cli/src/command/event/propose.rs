@@ -63,7 +63,7 @@ pub(crate) struct ProposeArguments {
     pub(crate) agent: String,
     /// Person for whom it acts: the subject at the identity provider. An e-mail address is recorded
     /// as its pseudonym
-    #[arg(long = "person", alias = "subject")]
+    #[arg(long = "person")]
     pub(crate) subject: String,
     /// Identity provider of the subject
     #[arg(long, value_name = "URI", default_value = "")]

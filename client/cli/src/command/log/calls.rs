@@ -46,7 +46,7 @@ pub(crate) struct CallsArguments {
     #[arg(long, env = "PROOFLINE_TENANT")]
     pub(super) tenant: String,
     /// Person that the calls were made for: SUBJECT, or "ISSUER SUBJECT"
-    #[arg(long, aliases = ["principal", "subject"], help_heading = FILTERS)]
+    #[arg(long, help_heading = FILTERS)]
     pub(super) person: Option<String>,
     /// Agent that made them
     #[arg(long, value_name = "ID", help_heading = FILTERS)]
@@ -77,10 +77,10 @@ pub(crate) struct CallsArguments {
     #[arg(long, value_parser = CallOutcome::ALL.map(CallOutcome::name), help_heading = FILTERS)]
     pub(super) outcome: Option<String>,
     /// They happened at this time or later (RFC 3339, a date, yesterday, 24h)
-    #[arg(long, alias = "happened-from", value_name = "TIME", value_parser = unix_ns, help_heading = FILTERS)]
+    #[arg(long, value_name = "TIME", value_parser = unix_ns, help_heading = FILTERS)]
     pub(super) from: Option<u64>,
     /// They happened before this time
-    #[arg(long, alias = "happened-to", value_name = "TIME", value_parser = unix_ns, help_heading = FILTERS)]
+    #[arg(long, value_name = "TIME", value_parser = unix_ns, help_heading = FILTERS)]
     pub(super) to: Option<u64>,
     #[command(flatten)]
     pub(super) names: NameArguments,
@@ -94,12 +94,7 @@ pub(crate) struct CallsArguments {
     #[arg(long, value_parser = ["csv"])]
     pub(super) format: Option<String>,
     /// Reason for the query: recorded in the log with your identity
-    #[arg(
-        long = "reason",
-        alias = "purpose",
-        value_name = "TEXT",
-        default_value = ""
-    )]
+    #[arg(long = "reason", value_name = "TEXT", default_value = "")]
     pub(super) purpose: String,
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct TargetArguments {
     pub(super) issuer: String,
     /// Subject of the person as in events, or their e-mail address: the payloads of their
     /// sessions, and those that they own
-    #[arg(long = "person", aliases = ["principal", "subject"], group = "target", required_unless_present_any = ["session", "entry"])]
+    #[arg(long = "person", group = "target", required_unless_present_any = ["session", "entry"])]
     pub(super) subject: Option<String>,
     /// A session
     #[arg(long, value_name = "ID", group = "target")]

@@ -12,13 +12,10 @@ use proofline_proto::{
 use proofline_verifier::escape;
 use proofline_views::{self as views, Connection, rules::changes::RuleChanges};
 
-use super::{addresses, bundle, dead_rules, exception, pack, readers, simulate, warnings};
+use super::{addresses, bundle, dead_rules, exception, pack, simulate, warnings};
 use crate::{
     arguments::SigningArguments,
-    command::{
-        older_clients,
-        signing::{Submission, rule_changes_text, sign_and_submit},
-    },
+    command::signing::{Submission, rule_changes_text, sign_and_submit},
     exit::Exit,
     output::CommandOutput,
     prompt,
@@ -48,8 +45,8 @@ pub(crate) struct ActivateArguments {
     /// Let --observe stop the enforcement of rules that are enforced now
     #[arg(long, requires = "observe")]
     demote: bool,
-    /// Activate even if rules or tool maps are removed or weakened, or clients may not parse the
-    /// new ones. Without it, a terminal asks and a script fails
+    /// Activate even if rules or tool maps are removed or weakened.
+    /// Without it, a terminal asks and a script fails
     #[arg(long)]
     yes: bool,
     /// Reason, recorded in the log
@@ -112,14 +109,6 @@ pub(super) async fn run(
     }
 
     err!("{}", dead_rules::warnings(&set, &bundle::combined(&maps)));
-
-    let new_rules =
-        Some(&set).filter(|set| active_set.as_ref().is_none_or(|it| it.text() != set.text()));
-    let mut new_maps = maps.clone();
-    new_maps.retain(|file| active_maps.iter().all(|active| active.text != file.text));
-    if readers::warn(new_rules, &new_maps, connection).await && !arguments.yes {
-        older_clients::confirm()?;
-    }
 
     let unmapped = bundle::lost_tools(&active_maps, &maps);
     let (shared, exceptions) = if Feature::TenantExceptions.is_in(active.apply_version) {

@@ -18,16 +18,8 @@ use crate::{
 #[command(after_help = "Example:\n  proofline session blast-radius run-42 --tenant acme")]
 pub(crate) struct BlastRadiusArguments {
     /// Session id
-    #[arg(value_name = "SESSION", required_unless_present = "named")]
-    session: Option<String>,
-    /// Session id, as an option
-    #[arg(
-        long = "session",
-        value_name = "SESSION",
-        conflicts_with = "session",
-        hide = true
-    )]
-    named: Option<String>,
+    #[arg(value_name = "SESSION")]
+    session: String,
     /// Tenant of the session
     #[arg(long, env = "PROOFLINE_TENANT")]
     pub(crate) tenant: String,
@@ -36,21 +28,15 @@ pub(crate) struct BlastRadiusArguments {
     #[arg(long, value_name = "INDEX|TIME")]
     pub(crate) to: Option<WindowBound>,
     /// Reason for the query: recorded in the log with your identity
-    #[arg(
-        long = "reason",
-        alias = "purpose",
-        value_name = "TEXT",
-        default_value = ""
-    )]
+    #[arg(long = "reason", value_name = "TEXT", default_value = "")]
     pub(crate) purpose: String,
 }
 
 impl BlastRadiusArguments {
     /// Returns the start keys: one session.
     pub(crate) fn keys(&self) -> KeyArguments {
-        let session = self.session.iter().chain(&self.named).cloned().collect();
         KeyArguments {
-            session,
+            session: vec![self.session.clone()],
             tenant: Some(self.tenant.clone()),
             ..KeyArguments::default()
         }

@@ -16,7 +16,7 @@ pub(crate) struct SessionFilterArguments {
     #[arg(long, value_name = "ID", help_heading = FILTERS)]
     agent: Option<String>,
     /// List only sessions for this person, repeatable: SUBJECT of any issuer, or "ISSUER SUBJECT"
-    #[arg(long, aliases = ["principal", "subject"], help_heading = FILTERS)]
+    #[arg(long, help_heading = FILTERS)]
     person: Vec<String>,
     /// List only sessions that name this tool: NAME, or SERVER/NAME
     #[arg(long, help_heading = FILTERS)]

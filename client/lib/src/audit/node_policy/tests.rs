@@ -1,3 +1,4 @@
+use proofline_verifier::VerifiedCheckpoint;
 use std::time::{Duration, UNIX_EPOCH};
 
 use ed25519_dalek::{Signer as _, SigningKey};

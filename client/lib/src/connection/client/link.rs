@@ -135,28 +135,10 @@ impl Link {
             .max_encoding_message_size(SENT_BYTES_MAX)
     }
 
-    /// The same without the metadata that names a log.
-    #[deprecated(note = "knows nothing of successor logs: use `ingest_api`")]
-    #[must_use]
-    pub fn ingest(&self) -> IngestClient<Channel> {
-        IngestClient::new(self.channel.clone())
-            .max_decoding_message_size(RECEIVED_BYTES_MAX)
-            .max_encoding_message_size(SENT_BYTES_MAX)
-    }
-
     /// Returns the `Audit` client, for auditors.
     #[must_use]
     pub fn audit_api(&self) -> AuditClient<LogChannel> {
         AuditClient::new(self.for_reading())
-            .max_decoding_message_size(RECEIVED_BYTES_MAX)
-            .max_encoding_message_size(SENT_BYTES_MAX)
-    }
-
-    /// The same without the metadata that names a log.
-    #[deprecated(note = "knows nothing of successor logs: use `audit_api`")]
-    #[must_use]
-    pub fn audit(&self) -> AuditClient<Channel> {
-        AuditClient::new(self.channel.clone())
             .max_decoding_message_size(RECEIVED_BYTES_MAX)
             .max_encoding_message_size(SENT_BYTES_MAX)
     }
@@ -169,26 +151,10 @@ impl Link {
             .max_encoding_message_size(SENT_BYTES_MAX)
     }
 
-    /// The same without the metadata that names a log.
-    #[deprecated(note = "knows nothing of successor logs: use `control_api`")]
-    #[must_use]
-    pub fn control(&self) -> ControlClient<Channel> {
-        ControlClient::new(self.channel.clone())
-            .max_decoding_message_size(RECEIVED_BYTES_MAX)
-            .max_encoding_message_size(SENT_BYTES_MAX)
-    }
-
     /// Returns the `Payloads` client.
     #[must_use]
     pub fn payloads_api(&self) -> PayloadsClient<LogChannel> {
         PayloadsClient::new(self.with_metadata()).max_encoding_message_size(SENT_BYTES_MAX)
-    }
-
-    /// The same without the metadata that names a log.
-    #[deprecated(note = "knows nothing of successor logs: use `payloads_api`")]
-    #[must_use]
-    pub fn payloads(&self) -> PayloadsClient<Channel> {
-        PayloadsClient::new(self.channel.clone()).max_encoding_message_size(SENT_BYTES_MAX)
     }
 
     /// Returns the `Browse` client, for unverified queries. It reads the same log as `Audit`.

@@ -183,7 +183,7 @@ impl Client {
     }
 }
 
-/// A node of the first release has one log, and no `Logs` service.
+/// A log server has no `Logs` service.
 async fn list(link: Link) -> Result<Response<v1::ListLogsResponse>, Status> {
     match link.logs_api().list_logs(v1::ListLogsRequest {}).await {
         Err(status) if status.code() == Code::Unimplemented => {

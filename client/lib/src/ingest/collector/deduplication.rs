@@ -150,12 +150,7 @@ impl Collector {
             collector_id: self.signer.name().collector_id.clone(),
             events,
         };
-        let response = match self.client.send(&request).await {
-            Ok(response) => response,
-            // A node of an earlier release cannot be in a cluster under apply version 4.
-            Err(error) if error.is_unimplemented() => v1::FindEventsResponse::default(),
-            Err(error) => return Err(error),
-        };
+        let response = self.client.send(&request).await?;
 
         let scope = if !Feature::EventDeduplication.is_in(response.apply_version) {
             DeduplicationScope::NeedsUpgrade

@@ -7,7 +7,7 @@ use proofline_proto::{
     v1,
 };
 use proofline_verifier::{EntryIndex, LogEntry, verify_payload};
-use tonic::{Code, Streaming};
+use tonic::Streaming;
 
 use super::{PayloadError, refusal_of};
 use crate::connection::{
@@ -78,7 +78,7 @@ impl Client {
     /// that holds the prompt.
     ///
     /// # Errors
-    /// [`PayloadError`]. Nodes before release 0.3.0 refuse with the code `Unimplemented`.
+    /// [`PayloadError`].
     pub async fn read_content<'e>(
         &self,
         entries: impl IntoIterator<Item = &'e LogEntry>,
@@ -240,14 +240,6 @@ impl PayloadReader {
                 .await?
                 .map(|stream| (link, stream, due)))
         };
-        self.client.call(call).await.map_err(|error| match error {
-            CallError::Refused(refusal) if refusal.code == Code::Unimplemented => {
-                let message = "reading many payloads at once needs nodes of release 0.3.0 or \
-                               later: upgrade them"
-                    .to_owned();
-                CallError::Refused(Refusal { message, ..refusal })
-            }
-            other => other,
-        })
+        self.client.call(call).await
     }
 }

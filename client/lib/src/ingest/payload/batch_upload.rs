@@ -40,7 +40,7 @@ impl fmt::Debug for PayloadUpload {
 
 impl Client {
     /// Uploads payloads that a collector's events commit to, in as few requests as the batch limits
-    /// allow. Idempotent. Nodes before release 0.3.0 get them one by one.
+    /// allow. Idempotent.
     ///
     /// Returns one result for each upload, in order. `Ok` means that more than half of the voters
     /// have it on their disks. Send an upload again if its error [is
@@ -82,10 +82,7 @@ impl Client {
                 payloads: payloads.collect(),
             };
 
-            results.extend(match self.put_batch(&request).await {
-                Err(error) if error.is_unimplemented() => self.put_singly(request).await,
-                other => other?,
-            });
+            results.extend(self.put_batch(&request).await?);
         }
         Ok(results)
     }
@@ -119,30 +116,5 @@ impl Client {
             Some(refusal) => Err(CallError::Refused(refusal)),
         };
         Ok(statuses.into_iter().map(result).collect())
-    }
-
-    /// Once an upload has used up its retries, the rest fail with the same error.
-    async fn put_singly(&self, request: v1::PutPayloadsRequest) -> Vec<Result<(), CallError>> {
-        let mut results: Vec<Result<(), CallError>> = Vec::new();
-        for v1::UploadedPayload {
-            index,
-            digest,
-            salt,
-            content,
-        } in request.payloads
-        {
-            let single = v1::PutPayloadRequest {
-                collector_id: request.collector_id.clone(),
-                index,
-                digest,
-                salt,
-                content,
-            };
-            results.push(match results.last() {
-                Some(Err(error)) if error.is_retryable() => Err(error.clone()),
-                Some(_) | None => self.put_payload(single).await.map(drop),
-            });
-        }
-        results
     }
 }

@@ -72,16 +72,14 @@ class TenantQuery(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., from_unix_ns: _Optional[int] = ..., to_unix_ns: _Optional[int] = ..., from_index: _Optional[int] = ..., to_index: _Optional[int] = ..., kinds: _Optional[_Iterable[_Union[EntryKind, str]]] = ..., activity: bool = ...) -> None: ...
 
 class ReadTenantRecordRequest(_message.Message):
-    __slots__ = ("query", "purpose", "count_only", "sample_before_index", "sample_offsets", "context", "reach_of", "inherited_purposes", "blocked_calls_of", "earlier_refusals")
+    __slots__ = ("query", "purpose", "count_only", "sample_before_index", "sample_offsets", "context", "inherited_purposes", "earlier_refusals")
     QUERY_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_FIELD_NUMBER: _ClassVar[int]
     COUNT_ONLY_FIELD_NUMBER: _ClassVar[int]
     SAMPLE_BEFORE_INDEX_FIELD_NUMBER: _ClassVar[int]
     SAMPLE_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
-    REACH_OF_FIELD_NUMBER: _ClassVar[int]
     INHERITED_PURPOSES_FIELD_NUMBER: _ClassVar[int]
-    BLOCKED_CALLS_OF_FIELD_NUMBER: _ClassVar[int]
     EARLIER_REFUSALS_FIELD_NUMBER: _ClassVar[int]
     query: TenantQuery
     purpose: str
@@ -89,11 +87,9 @@ class ReadTenantRecordRequest(_message.Message):
     sample_before_index: int
     sample_offsets: _containers.RepeatedScalarFieldContainer[int]
     context: bool
-    reach_of: _containers.RepeatedCompositeFieldContainer[_containment_pb2.Target]
     inherited_purposes: _containers.RepeatedCompositeFieldContainer[_entry_pb2.DeclarePurpose]
-    blocked_calls_of: _containers.RepeatedScalarFieldContainer[str]
     earlier_refusals: bool
-    def __init__(self, query: _Optional[_Union[TenantQuery, _Mapping]] = ..., purpose: _Optional[str] = ..., count_only: bool = ..., sample_before_index: _Optional[int] = ..., sample_offsets: _Optional[_Iterable[int]] = ..., context: bool = ..., reach_of: _Optional[_Iterable[_Union[_containment_pb2.Target, _Mapping]]] = ..., inherited_purposes: _Optional[_Iterable[_Union[_entry_pb2.DeclarePurpose, _Mapping]]] = ..., blocked_calls_of: _Optional[_Iterable[str]] = ..., earlier_refusals: bool = ...) -> None: ...
+    def __init__(self, query: _Optional[_Union[TenantQuery, _Mapping]] = ..., purpose: _Optional[str] = ..., count_only: bool = ..., sample_before_index: _Optional[int] = ..., sample_offsets: _Optional[_Iterable[int]] = ..., context: bool = ..., inherited_purposes: _Optional[_Iterable[_Union[_entry_pb2.DeclarePurpose, _Mapping]]] = ..., earlier_refusals: bool = ...) -> None: ...
 
 class TenantRecordPage(_message.Message):
     __slots__ = ("proof", "unproven_activity", "population")

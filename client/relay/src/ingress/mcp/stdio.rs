@@ -50,7 +50,7 @@ pub struct McpArguments {
     #[arg(long, value_name = "ID")]
     pub agent: Option<String>,
     /// Person that the agent acts for, if the caller reports for several
-    #[arg(long = "person", alias = "subject", value_name = "ID")]
+    #[arg(long = "person", value_name = "ID")]
     pub subject: Option<String>,
     /// Declared purpose that limits the session
     #[arg(long, value_name = "ID")]

@@ -37,6 +37,7 @@ async fn webhook_notifies_and_its_command_approves() {
     let key = |operator: &str| world.signer(operator);
     let (alice, bob, url) = (key("alice"), key("bob"), receiver.url("on-call"));
     let register = [
+        "cluster",
         "outlet",
         "register",
         "webhook",
@@ -120,7 +121,14 @@ async fn webhook_notifies_and_its_command_approves() {
     );
 
     deliveries(&world, 0, |found| found.len() >= 3).await;
-    let sent = world.json(&["outlet", "deliveries", "on-call", "--tenant", TENANT]);
+    let sent = world.json(&[
+        "cluster",
+        "outlet",
+        "deliveries",
+        "on-call",
+        "--tenant",
+        TENANT,
+    ]);
     assert_eq!(
         sent["deliveries"]
             .as_array()

@@ -27,6 +27,7 @@ async fn verification_sends_state_in_a_signed_event() {
     .await;
     let signer = world.signer("alice");
     let asked = world.json(&[
+        "cluster",
         "outlet",
         "verify",
         "idp",
@@ -70,7 +71,7 @@ async fn verification_sends_state_in_a_signed_event() {
         0,
         "one stream is verified, not all"
     );
-    let listed = world.json(&["outlet", "deliveries", "idp", "--tenant", TENANT]);
+    let listed = world.json(&["cluster", "outlet", "deliveries", "idp", "--tenant", TENANT]);
     assert_eq!(
         listed["deliveries"][0]["delivery"]["jti"],
         json!(delivery.jti)

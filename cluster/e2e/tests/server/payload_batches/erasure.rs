@@ -69,7 +69,7 @@ async fn erasures_reach_all_nodes_and_are_proven() {
     ];
     let [owner, entry, session] = targets.each_ref().map(|target| erase(&world, target));
     expect(
-        &for_tenant(&world, "auditor", "payload erasure --session child"),
+        &for_tenant(&world, "auditor", "payload status --session child"),
         7,
         "no answer",
     );
@@ -106,7 +106,7 @@ async fn erasures_reach_all_nodes_and_are_proven() {
         &for_tenant(
             &world,
             "auditor",
-            &format!("payload erasure --entry {}", uploads[5].index),
+            &format!("payload status --entry {}", uploads[5].index),
         ),
         0,
         "never erased",

@@ -119,6 +119,7 @@ async fn report_shows_when_monitoring_stopped() {
 
     let evidence = relayed.relay.config.with_file_name("lead.session-evidence");
     relayed.world.json(&[
+        "evidence",
         "prove",
         "--session",
         &session,

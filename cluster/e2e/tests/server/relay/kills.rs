@@ -130,7 +130,9 @@ async fn kills_lose_nothing_and_let_nothing_through() {
     while relayed.world.unresolved() > 0 {
         let log =
             fs::read_to_string(relayed.relay.config.with_extension("log")).unwrap_or_default();
-        let left = relayed.world.json(&["unresolved", "--tenant", TENANT]);
+        let left = relayed
+            .world
+            .json(&["review", "unresolved", "--tenant", TENANT]);
         if Instant::now() > ended {
             let intent = &left["intents"][0];
             let shown = relayed

@@ -19,11 +19,23 @@ async fn damaged_backup_is_refused_then_repaired() {
     gateway.append(events("s", 1)).await.unwrap();
     append_batch(&world, "bulk", 520).await;
     fs::create_dir_all(world.plan().root.join("backup/archive")).unwrap();
-    expect(&world.typed("gateway", "backup refused"), 6, "AUDITOR");
-    expect(&world.typed("auditor", "backup backup"), 0, "verified");
+    expect(
+        &world.typed("gateway", "cluster backup refused"),
+        6,
+        "AUDITOR",
+    );
+    expect(
+        &world.typed("auditor", "cluster backup backup"),
+        0,
+        "verified",
+    );
     world.end_log();
     gateway.append(events("s", 2)).await.unwrap();
-    expect(&world.typed("auditor", "backup backup"), 0, "/log-1-");
+    expect(
+        &world.typed("auditor", "cluster backup backup"),
+        0,
+        "/log-1-",
+    );
 
     let (node, _) = world.cluster.add_node().unwrap();
     let plan = |node: &str, backup: &str| {
@@ -39,7 +51,11 @@ async fn damaged_backup_is_refused_then_repaired() {
     changed.statements[0].signature[7] ^= 1;
     fs::write(&page, prost::Message::encode_to_vec(&changed)).unwrap();
     expect(&plan("node-2", "backup"), 1, "cannot restore");
-    expect(&world.typed("auditor", "backup backup"), 0, "verified");
+    expect(
+        &world.typed("auditor", "cluster backup backup"),
+        0,
+        "verified",
+    );
     // In the ended log, from which every restore begins.
     for (file, damage, finding, exit_code) in [
         ("archive/tile/entries/000", Damage::Bit(500), "damaged", 3),
@@ -62,7 +78,10 @@ async fn damaged_backup_is_refused_then_repaired() {
 
     world.cluster.kill(0).unwrap();
     expect(
-        &world.typed("admin", &format!("log sign plan/order --yes {REGISTRARS}")),
+        &world.typed(
+            "admin",
+            &format!("cluster logs sign plan/order --yes {REGISTRARS}"),
+        ),
         0,
         "",
     );
@@ -75,7 +94,7 @@ async fn damaged_backup_is_refused_then_repaired() {
     world.cluster.start_all().await.unwrap();
     world.plan().add_client("auditor").unwrap();
     expect(
-        &world.typed("auditor", "node policy --out all.policy"),
+        &world.typed("auditor", "cluster trust-policy --out all.policy"),
         0,
         "",
     );
@@ -88,7 +107,10 @@ async fn damaged_backup_is_refused_then_repaired() {
         4,
         "incomplete",
     );
-    let verified = world.typed("auditor", "verify s.zip --policy all.policy --output json");
+    let verified = world.typed(
+        "auditor",
+        "evidence verify s.zip --policy all.policy --output json",
+    );
     let restored = "log 1 was restored from a backup";
     expect(&verified, 4, r#""completeness": "incomplete""#);
     expect(&verified, 4, restored);

@@ -43,7 +43,10 @@ pub(super) async fn restore(world: &mut World, source: &str) {
     let plan = format!("plan --config node-2.toml --backup {source} --reason flood --out plan");
     expect(&world.recover(&plan), 0, "");
     expect(
-        &world.typed("admin", &format!("log sign plan/order --yes {REGISTRARS}")),
+        &world.typed(
+            "admin",
+            &format!("cluster logs sign plan/order --yes {REGISTRARS}"),
+        ),
         0,
         "",
     );
@@ -60,12 +63,12 @@ pub(super) async fn restore(world: &mut World, source: &str) {
         world.plan().add_client(identity).unwrap();
     }
     expect(
-        &world.typed("auditor", "node policy --out all.policy"),
+        &world.typed("auditor", "cluster trust-policy --out all.policy"),
         0,
         "",
     );
     fs::copy(world.path("all.policy"), world.plan().policy()).unwrap();
-    let confirm = "log confirm --yes --reason checked --signer rita=keys/rita.key.pem --signer sam=keys/sam.key.pem";
+    let confirm = "cluster logs confirm --yes --reason checked --signer rita=keys/rita.key.pem --signer sam=keys/sam.key.pem";
     expect(&world.typed("admin", confirm), 0, "");
 }
 
@@ -140,7 +143,7 @@ async fn older_copy_continues_with_newer_keys() {
     restore(&mut world, "backup --payload-keys keys").await;
     for _ in 0..2 {
         assert_eq!(nightly(&world, ""), [0, 0, 3]);
-        let check = world.typed("auditor", "backup backup --check --keys keys");
+        let check = world.typed("auditor", "cluster backup backup --check --keys keys");
         expect(&check, 0, "VERIFIED");
     }
     assert_restorable(&world, 3);

@@ -50,7 +50,7 @@ fn assert_completeness(world: &World, session: &str, completeness: &str) {
         exit_code,
         "",
     );
-    let verify = |option: &str| world.typed("auditor", &format!("verify {file}{option}"));
+    let verify = |option: &str| world.typed("auditor", &format!("evidence verify {file}{option}"));
     let stated = format!("completeness: {completeness}");
     expect(&verify(""), exit_code, &stated);
     expect(&verify(" --allow-incomplete"), 0, &stated);
@@ -80,7 +80,11 @@ async fn session_that_began_after_a_restore_is_complete() {
     write_key(world.path("gateway.pem").as_ref(), &gateway_key).unwrap();
     let spare_key = signer(&world, "spare").await;
     propose(&world, "before");
-    expect(&world.typed("auditor", "backup backup"), 0, "verified");
+    expect(
+        &world.typed("auditor", "cluster backup backup"),
+        0,
+        "verified",
+    );
     propose(&world, "began-in-the-lost-part");
 
     restore(&mut world, "backup").await;
@@ -107,7 +111,11 @@ async fn collector_follows_a_restore_from_before_its_log_began() {
     let key = signer(&world, "gateway").await;
     let mut gateway = collector(&world, &key);
     gateway.append(events("kept", 1)).await.unwrap();
-    expect(&world.typed("auditor", "backup backup"), 0, "verified");
+    expect(
+        &world.typed("auditor", "cluster backup backup"),
+        0,
+        "verified",
+    );
     world.end_log();
     gateway.append(events("undone", 2)).await.unwrap();
     drop(gateway);

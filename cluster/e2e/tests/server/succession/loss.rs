@@ -19,7 +19,7 @@ async fn with_a_lagging_survivor() -> World {
     );
     world.cluster.kill(2).unwrap();
     expect(
-        &world.typed("admin", "keys generate keys/erin.key.pem"),
+        &world.typed("admin", "access keys generate keys/erin.key.pem"),
         0,
         "",
     );
@@ -47,7 +47,11 @@ async fn with_a_lagging_survivor() -> World {
     });
     let size = world.command(&["alice", "erin"], revoke).await.unwrap() + 1;
     tokio::join!(world.published(0, size), world.published(1, size));
-    expect(&world.typed("auditor", "archive archive"), 0, "");
+    expect(
+        &world.typed("auditor", "evidence archive export archive"),
+        0,
+        "",
+    );
     let prove = format!("evidence prove --index {} --out lost.tlog-proof", size - 1);
     expect(&world.typed("auditor", &prove), 0, "");
     world.cluster.stop_all().await.unwrap();
@@ -85,7 +89,7 @@ async fn recovery_needs_newest_state_and_a_new_root() {
     expect(
         &world.typed(
             "admin",
-            &format!("log sign by-bob/order --yes {REGISTRARS}"),
+            &format!("cluster logs sign by-bob/order --yes {REGISTRARS}"),
         ),
         0,
         "",
@@ -94,7 +98,7 @@ async fn recovery_needs_newest_state_and_a_new_root() {
         &world.typed(
             "admin",
             &format!(
-                "log sign by-erin/order --yes {}",
+                "cluster logs sign by-erin/order --yes {}",
                 REGISTRARS.replace("bob", "erin")
             ),
         ),
@@ -116,7 +120,7 @@ async fn recovery_needs_newest_state_and_a_new_root() {
 
     world.cluster.start_all().await.unwrap();
     expect(
-        &world.typed("auditor", "node policy --out policy-2.txt"),
+        &world.typed("auditor", "cluster trust-policy --out policy-2.txt"),
         0,
         "",
     );

@@ -155,7 +155,7 @@ async fn log_ends_only_if_witness_knows_new_key() {
     )
     .unwrap();
     let end = format!(
-        "log end --log-key {} --reason due {REGISTRARS}",
+        "cluster logs end --log-key {} --reason due {REGISTRARS}",
         hex::encode(&log_public_key)
     );
     let order = Action::EndLog(v1::EndLog {

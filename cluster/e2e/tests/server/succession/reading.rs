@@ -35,7 +35,7 @@ async fn oldest_checkpoint_works_old_keys_cannot_forge() {
     );
     audit(
         &world,
-        "checkpoint --held away.json --out oldest.checkpoint",
+        "evidence checkpoint --held away.json --out oldest.checkpoint",
         DONE,
         "",
     );
@@ -49,7 +49,12 @@ async fn oldest_checkpoint_works_old_keys_cannot_forge() {
     for place in 0..2 {
         replace(&mut world, place).await;
     }
-    audit(&world, "node policy --out between.policy", DONE, "");
+    audit(
+        &world,
+        "cluster trust-policy --out between.policy",
+        DONE,
+        "",
+    );
     fs::write(world.plan().policy(), file(&world, "between.policy")).unwrap();
     world.end_log();
     world.end_log();
@@ -68,14 +73,14 @@ async fn oldest_checkpoint_works_old_keys_cannot_forge() {
     fs::write(world.plan().policy(), first.encode()).unwrap();
     audit(
         &world,
-        "checkpoint --held away.json",
+        "evidence checkpoint --held away.json",
         DONE,
         "cosigned by  proofline.local/node-3 proofline.local/node-4",
     );
     fs::write(world.plan().policy(), first.encode()).unwrap();
     audit(
         &world,
-        "node policy --held none.json --out new.policy",
+        "cluster trust-policy --held none.json --out new.policy",
         DONE,
         "later changes of nodes and logs by the registrars",
     );
@@ -91,34 +96,34 @@ async fn oldest_checkpoint_works_old_keys_cannot_forge() {
     fs::write(world.plan().policy(), text).unwrap();
     audit(
         &world,
-        "verify new.zip --policy new.policy --consistent-with oldest.checkpoint",
+        "evidence verify new.zip --policy new.policy --consistent-with oldest.checkpoint",
         DONE,
         "one log with the held checkpoint",
     );
     // It extends it, or is still the same if the records of the reads are not published yet.
     audit(
         &world,
-        "checkpoint --held away.json",
+        "evidence checkpoint --held away.json",
         DONE,
         " the held checkpoint",
     );
     audit(
         &world,
-        "verify old.zip",
+        "evidence verify old.zip",
         UNDECIDED,
         "does not prove this checkpoint",
     );
     audit(
         &world,
-        "node policy --out proving.policy --for old.zip oldest.checkpoint",
+        "cluster trust-policy --out proving.policy --for old.zip oldest.checkpoint",
         DONE,
         "",
     );
     fs::write(world.plan().policy(), file(&world, "proving.policy")).unwrap();
-    audit(&world, "node policy --out next.policy", DONE, "");
+    audit(&world, "cluster trust-policy --out next.policy", DONE, "");
     audit(
         &world,
-        "verify old.zip --policy next.policy",
+        "evidence verify old.zip --policy next.policy",
         DONE,
         "says nothing about log 1, log 2",
     );
@@ -142,13 +147,13 @@ async fn oldest_checkpoint_works_old_keys_cannot_forge() {
         fs::write(world.plan().root.join("forged.checkpoint"), &forged).unwrap();
         audit(
             &world,
-            "verify new.zip --consistent-with forged.checkpoint",
+            "evidence verify new.zip --consistent-with forged.checkpoint",
             UNDECIDED,
             "consistency",
         );
         audit(
             &world,
-            "node policy --out forged.policy --for forged.checkpoint",
+            "cluster trust-policy --out forged.policy --for forged.checkpoint",
             UNDECIDED,
             "does not begin with",
         );
@@ -157,7 +162,7 @@ async fn oldest_checkpoint_works_old_keys_cannot_forge() {
         fs::write(world.plan().root.join("fooled.json"), held.to_string()).unwrap();
         audit(
             &world,
-            "checkpoint --held fooled.json",
+            "evidence checkpoint --held fooled.json",
             PROVEN_WRONG,
             "REWRITTEN",
         );

@@ -24,18 +24,18 @@ async fn two_registrars_end_a_log_in_turn() {
         |line: &str| world.typed("admin", line),
         "--signer alice=keys/alice.key.pem",
     );
-    let grant = format!("role grant spiffe://a.example/b auditor --tenant acme {alice}");
+    let grant = format!("access role grant spiffe://a.example/b auditor --tenant acme {alice}");
     expect(&admin(&format!("{grant} --sign-to early.command")), 0, "");
     expect(
-        &admin(&format!("log end --reason year {alice}")),
+        &admin(&format!("cluster logs end --reason year {alice}")),
         2,
         "two registrars",
     );
-    expect(&world.typed("auditor", "log prepare"), 6, "");
+    expect(&world.typed("auditor", "cluster logs prepare"), 6, "");
     let prepared: Value =
-        serde_json::from_slice(&admin("log prepare --output json").stdout).unwrap();
+        serde_json::from_slice(&admin("cluster logs prepare --output json").stdout).unwrap();
     let end = format!(
-        "log end --reason year --log-key {}",
+        "cluster logs end --reason year --log-key {}",
         prepared["log_key"].as_str().unwrap()
     );
     expect(
@@ -43,14 +43,22 @@ async fn two_registrars_end_a_log_in_turn() {
         0,
         prepared["origin"].as_str().unwrap(),
     );
-    expect(&admin("log sign end.command"), 1, "is not an order");
     expect(
-        &admin("command sign end.command --signer bob=keys/bob.key.pem --yes"),
+        &admin("cluster logs sign end.command"),
+        1,
+        "is not an order",
+    );
+    expect(
+        &admin("access command sign end.command --signer bob=keys/bob.key.pem --yes"),
         0,
         "",
     );
     for _ in 0..2 {
-        expect(&admin("command submit end.command"), 0, "log 1 has begun");
+        expect(
+            &admin("access command submit end.command"),
+            0,
+            "log 1 has begun",
+        );
     }
     expect(
         &admin(&format!("{end} {REGISTRARS}")),
@@ -58,13 +66,13 @@ async fn two_registrars_end_a_log_in_turn() {
         "has begun with this key already",
     );
     expect(
-        &admin("command submit early.command"),
+        &admin("access command submit early.command"),
         1,
         "make and sign it again",
     );
-    expect(&admin("log list"), 0, "as planned");
+    expect(&admin("cluster logs list"), 0, "as planned");
     expect(
-        &admin("log confirm --reason checked"),
+        &admin("cluster logs confirm --reason checked"),
         1,
         "no recovery waits",
     );
@@ -72,7 +80,7 @@ async fn two_registrars_end_a_log_in_turn() {
     // A profile that has not heard of the successor.
     fs::remove_file(world.plan().profile("admin").with_extension("logs")).unwrap();
     expect(&admin(&grant), 0, "committed as entry 10000000000");
-    expect(&admin("status"), 0, "in log 1");
+    expect(&admin("cluster status"), 0, "in log 1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -410,7 +418,7 @@ async fn backup_restores_without_old_node_keys() {
         1,
         "the lost machines could come back",
     );
-    site.done("proofline-cluster certificates new-peer-root --survivor node-4 --out node-4")
+    site.done("proofline ca new-peer-root --survivor node-4 --out node-4")
         .await;
     assert!(site.done(begin).await.contains("every call is denied"));
     nodes.push(site.start("node-4"));

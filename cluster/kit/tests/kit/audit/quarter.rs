@@ -210,7 +210,9 @@ impl Quarter {
             "quarantine agent|agent shadow-bot|sam|nobody owns it|INC-7||".to_owned(),
         );
         self.keep("incidents", "INC-7|Purge at acme|rita|contained".to_owned());
-        let entry = self.stage.sign("alice, bob", "log end --reason half~time");
+        let entry = self
+            .stage
+            .sign("alice, bob", "cluster logs end --reason half~time");
         self.keep("changes", format!("{entry}|ledger||alice, bob|half time"));
     }
 

@@ -210,7 +210,7 @@ async fn ocsf_importer_filters() {
         (1..).zip(cases()).map(record).collect::<String>(),
     );
     ledger.sh(&format!(
-        "proofline event import ocsf records.json $gateway --issuer {ISSUER}"
+        "proofline event import audit records.json $gateway --issuer {ISSUER}"
     ));
     let log = ledger.log().await;
     assert_clean(&log);

@@ -56,11 +56,11 @@ async fn only_the_offending_events_are_rejected_and_no_file_has_their_text() {
     let rejected = reasons.map(|it| it == RejectionReason::PrivateData);
     assert_eq!(Vec::from_iter(rejected), [false, true, true, false]);
     for (offset, field) in [(1, "resources.uri"), (2, "session.session_id")] {
-        let shown = kit.text(&["entry", &(receipt.first_index + offset).to_string()]);
+        let shown = kit.text(&["log", "show", &(receipt.first_index + offset).to_string()]);
         assert!(shown.contains(field), "{shown}");
     }
 
-    kit.text(&["replay"]);
+    kit.text(&["evidence", "replay"]);
     let proof = kit.path("s.session-evidence");
     kit.of_tenant(&["evidence", "prove", "--session", "s", "--out", &proof]);
     kit.text(&["evidence", "verify", &proof]);

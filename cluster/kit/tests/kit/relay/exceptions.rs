@@ -240,7 +240,7 @@ async fn tenant_sees_only_its_own_exceptions() {
     kit.text(&["evidence", "decision", "export", &index, "--out", &file]);
     let policy = kit.path("policy.txt");
     kit.text(&["evidence", "decision", "check", &file, "--policy", &policy]);
-    kit.text(&["replay"]);
+    kit.text(&["evidence", "replay"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

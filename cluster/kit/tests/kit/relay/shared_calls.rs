@@ -231,7 +231,7 @@ async fn accepted_outcome_is_recorded_if_it_says_more_than_the_other_relays() {
     }
 
     assert_eq!(pair.kit.unresolved(), 0);
-    pair.kit.text(&["replay"]);
+    pair.kit.text(&["evidence", "replay"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -310,7 +310,7 @@ async fn id_is_free_again_after_its_time() {
             .0,
         404
     );
-    pair.kit.text(&["replay"]);
+    pair.kit.text(&["evidence", "replay"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -363,6 +363,7 @@ async fn only_its_caller_reads_finishes_or_proves_a_call() {
             .unwrap();
         assert!(proof.contains(&format!("\nindex {index}\n")), "{proof}");
         pair.kit.text(&[
+            "evidence",
             "verify",
             &pair.kit.write("own.tlog-proof", &proof),
             "--policy",
@@ -520,7 +521,7 @@ async fn outcome_in_an_outage_ends_the_call_that_another_relay_saw_approved() {
         ["deploy require_approval", "deploy allow", "succeeded"]
     );
     assert_eq!(pair.kit.unresolved(), 0);
-    pair.kit.text(&["replay"]);
+    pair.kit.text(&["evidence", "replay"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

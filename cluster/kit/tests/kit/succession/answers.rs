@@ -185,7 +185,7 @@ async fn three_logs_answer_exactly_as_one_would() {
         DONE,
         "3 logs without a gap",
     );
-    audit(&three, "node policy --out all.policy", DONE, "");
+    audit(&three, "cluster trust-policy --out all.policy", DONE, "");
     let mut html = HtmlReport::default();
     let report = html.verify(
         "all.zip",
@@ -205,7 +205,7 @@ async fn window_reads_only_overlapping_logs() {
     let kit = ledger(true).await;
     kit.plan().add_client("tenant").unwrap();
     let grant = format!(
-        "role grant {} auditor --tenant {TENANT} --signer alice=keys/alice.key.pem",
+        "access role grant {} auditor --tenant {TENANT} --signer alice=keys/alice.key.pem",
         proofline_cluster::spiffe("tenant")
     );
     expect(&kit.typed("admin", &grant), DONE, "");
@@ -345,10 +345,15 @@ async fn no_log_and_no_continuation_can_be_left_out() {
     // newest log has another one.
     kit.client("auditor")
         .export_evidence(policy, &order, |_| {
-            drop(audit(&kit, "tail --once", DONE, ""))
+            drop(audit(&kit, "log tail --once", DONE, ""))
         })
         .await
         .unwrap();
     assert!(String::from_utf8_lossy(&file(&kit, "growing.zip")).contains("prefixes/"));
-    audit(&kit, "verify growing.zip", DONE, "completeness: complete");
+    audit(
+        &kit,
+        "evidence verify growing.zip",
+        DONE,
+        "completeness: complete",
+    );
 }

@@ -43,11 +43,23 @@ impl BackupFixture {
         let kit = Kit::start();
         begin_in_tiles(&kit);
         append_batch(&kit, "first", 300).await;
-        expect(&kit.typed("auditor", "backup backup"), 0, "verified");
+        expect(
+            &kit.typed("auditor", "cluster backup backup"),
+            0,
+            "verified",
+        );
         append_batch(&kit, "second", 220).await;
         kit.end_log();
-        expect(&kit.typed("auditor", "backup backup"), 0, "repaired   none");
-        expect(&kit.typed("auditor", "node policy --out all.policy"), 0, "");
+        expect(
+            &kit.typed("auditor", "cluster backup backup"),
+            0,
+            "repaired   none",
+        );
+        expect(
+            &kit.typed("auditor", "cluster trust-policy --out all.policy"),
+            0,
+            "",
+        );
         let policy = kit.plan().root.join("all.policy");
         let fixture = Self::at_newest(kit, &policy).await;
         assert_eq!(fixture.update(0).await.unwrap().repaired, [""; 0]);
@@ -266,7 +278,11 @@ async fn rewritten_log_cannot_overwrite_damaged_backup() {
     );
     kit.start_node();
     append_batch(&kit, "first", 300).await;
-    expect(&kit.typed("auditor", "backup backup"), 0, "verified");
+    expect(
+        &kit.typed("auditor", "cluster backup backup"),
+        0,
+        "verified",
+    );
 
     kit.stop_node();
     fs::remove_dir_all(&node).unwrap();

@@ -340,7 +340,7 @@ async fn keys_go_exactly_with_erasures_and_expiries_that_no_hold_stops() {
     assert_eq!(
         run(
             &backup.kit,
-            "retention set 30 --tenant acme --reason law",
+            "payload retention set 30 --tenant acme --reason law",
             &registrars
         ),
         0
@@ -359,13 +359,14 @@ async fn keys_go_exactly_with_erasures_and_expiries_that_no_hold_stops() {
         0
     );
     for session in ["held", "released", "erased-but-held"] {
-        let line = format!("hold place session {session} --tenant acme --matter x --authority y");
+        let line =
+            format!("payload hold place session {session} --tenant acme --matter x --authority y");
         assert_eq!(run(&backup.kit, &line, &["rita"]), 0);
     }
     assert_eq!(
         run(
             &backup.kit,
-            "hold release 3 --reason over",
+            "payload hold release 3 --reason over",
             &["rita", "sam"]
         ),
         0
@@ -389,7 +390,7 @@ async fn keys_go_exactly_with_erasures_and_expiries_that_no_hold_stops() {
     assert_eq!(
         run(
             &backup.kit,
-            "retention set 31 --tenant acme --reason law",
+            "payload retention set 31 --tenant acme --reason law",
             &registrars
         ),
         0

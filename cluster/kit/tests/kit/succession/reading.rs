@@ -30,50 +30,55 @@ async fn readers_follow_succession_with_first_policy() {
         .append([events("s", 1), events("early", 2)].concat())
         .await
         .unwrap();
-    audit(&kit, "archive tiles", DONE, "");
-    audit(&kit, "prove --receipt 1 --out old.cose-receipt", DONE, "");
+    audit(&kit, "evidence archive export tiles", DONE, "");
+    audit(
+        &kit,
+        "evidence prove --receipt 1 --out old.cose-receipt",
+        DONE,
+        "",
+    );
     let _publishing = kit.keep_publishing();
     let mut following = EntryReader::new(kit.client("auditor"), EntryIndex(0), ReadMode::Follow);
     let mut followed = following.next().await.unwrap().unwrap().entries;
     kit.end_log();
     gateway.append(events("s", 3)).await.unwrap();
 
-    audit(&kit, "checkpoint", DONE, "as planned");
+    audit(&kit, "evidence checkpoint", DONE, "as planned");
     for index in [1, logs::first(1), logs::first(1) + 1] {
         audit(
             &kit,
-            &format!("entry {index}"),
+            &format!("log show {index}"),
             DONE,
             &format!("log {}", logs::log_of(index)),
         );
         audit(
             &kit,
-            &format!("prove --index {index} --out {index}.tlog-proof"),
+            &format!("evidence prove --index {index} --out {index}.tlog-proof"),
             DONE,
             "VERIFIED",
         );
     }
     audit(
         &kit,
-        "prove --receipt 1000000000001 --out new.cose-receipt",
+        "evidence prove --receipt 1000000000001 --out new.cose-receipt",
         DONE,
         "VERIFIED",
     );
     audit(
         &kit,
-        "verify old.cose-receipt --entry old.entry",
+        "evidence verify old.cose-receipt --entry old.entry",
         UNDECIDED,
         "the log has ended",
     );
     audit(
         &kit,
-        "node policy --out receipt.policy --for old.checkpoint",
+        "cluster trust-policy --out receipt.policy --for old.checkpoint",
         DONE,
         "",
     );
     audit(
         &kit,
-        "verify old.cose-receipt --entry old.entry --consistent-with old.checkpoint --policy \
+        "evidence verify old.cose-receipt --entry old.entry --consistent-with old.checkpoint --policy \
          receipt.policy",
         DONE,
         "",
@@ -84,13 +89,13 @@ async fn readers_follow_succession_with_first_policy() {
             .contains("\nindex 1\n"),
         "as C2SP counts"
     );
-    audit(&kit, "entry 9999", FAILED, "is in no log");
+    audit(&kit, "log show 9999", FAILED, "is in no log");
     // The change is remembered with the profile, but a policy file by itself does not follow.
-    audit(&kit, "verify 1000000000001.tlog-proof", DONE, "");
+    audit(&kit, "evidence verify 1000000000001.tlog-proof", DONE, "");
     audit(
         &kit,
         &format!(
-            "verify 1000000000001.tlog-proof --policy {}",
+            "evidence verify 1000000000001.tlog-proof --policy {}",
             kit.plan().policy().display()
         ),
         UNDECIDED,
@@ -100,7 +105,7 @@ async fn readers_follow_succession_with_first_policy() {
     assert_eq!(
         audit(
             &kit,
-            "tail --once --from 0 --session s --output json",
+            "log tail --once --from 0 --session s --output json",
             DONE,
             ""
         )
@@ -122,19 +127,19 @@ async fn readers_follow_succession_with_first_policy() {
     assert!(!audit(&kit, "session list TENANT --log 1", DONE, "").contains("early"));
     audit(
         &kit,
-        "prove --session s TENANT --position 0 --out new.session-proof",
+        "evidence prove --session s TENANT --position 0 --out new.session-proof",
         DONE,
         "/log-1-",
     );
     audit(
         &kit,
-        "prove --session s TENANT --position 99 --out none.session-proof",
+        "evidence prove --session s TENANT --position 99 --out none.session-proof",
         1,
         "name an earlier one with --log",
     );
     audit(
         &kit,
-        "prove --session s TENANT --position 0 --log 0 --out old.session-proof",
+        "evidence prove --session s TENANT --position 0 --log 0 --out old.session-proof",
         DONE,
         "has ended",
     );
@@ -152,21 +157,26 @@ async fn readers_follow_succession_with_first_policy() {
     audit(&kit, "rules simulate rules.cedar", DONE, "3 events judged");
     for line in [
         "replay",
-        "replay --to 2",
-        "replay --to 1000000000000",
-        "replay --to 1000000000002",
+        "evidence replay --to 2",
+        "evidence replay --to 1000000000000",
+        "evidence replay --to 1000000000002",
     ] {
         audit(&kit, line, DONE, "the log is what its submissions produce");
     }
 
-    audit(&kit, "archive-check tiles", UNDECIDED, "the log has ended");
-    audit(&kit, "archive tiles", DONE, "as planned");
+    audit(
+        &kit,
+        "evidence archive check tiles",
+        UNDECIDED,
+        "the log has ended",
+    );
+    audit(&kit, "evidence archive export tiles", DONE, "as planned");
     fs::remove_dir_all(kit.plan().root.join("tiles/tile")).unwrap();
-    audit(&kit, "archive tiles", DONE, "as planned");
-    audit(&kit, "archive-check tiles", DONE, "VERIFIED");
+    audit(&kit, "evidence archive export tiles", DONE, "as planned");
+    audit(&kit, "evidence archive check tiles", DONE, "VERIFIED");
     let replayed: serde_json::Value = serde_json::from_str(&audit(
         &kit,
-        "replay --archive tiles --output json",
+        "evidence replay --archive tiles --output json",
         DONE,
         "",
     ))
@@ -189,11 +199,16 @@ async fn readers_follow_succession_with_first_policy() {
     fs::remove_dir_all(kit.plan().root.join("tiles/log")).unwrap();
     audit(
         &kit,
-        "archive-check tiles",
+        "evidence archive check tiles",
         UNDECIDED,
         "log/1/checkpoint is missing",
     );
-    audit(&kit, "archive-check tiles --log 0", DONE, "VERIFIED");
+    audit(
+        &kit,
+        "evidence archive check tiles --log 0",
+        DONE,
+        "VERIFIED",
+    );
 }
 
 #[tokio::test]
@@ -212,7 +227,7 @@ async fn session_proof_covers_all_its_logs() {
     );
     let said = audit(
         &kit,
-        "prove --session s TENANT --out s.session-evidence",
+        "evidence prove --session s TENANT --out s.session-evidence",
         DONE,
         "completeness: complete",
     );
@@ -223,11 +238,11 @@ async fn session_proof_covers_all_its_logs() {
     );
     audit(
         &kit,
-        "prove --session other TENANT --out other.session-evidence",
+        "evidence prove --session other TENANT --out other.session-evidence",
         DONE,
         "was open when log 1 ended",
     );
-    audit(&kit, "node policy --out all.policy", DONE, "");
+    audit(&kit, "cluster trust-policy --out all.policy", DONE, "");
     let policy = Policy::parse(&file(&kit, "all.policy")).unwrap();
     let [whole, other] = ["s", "other"].map(|it| {
         v1::SessionEvidence::decode(&file(&kit, &format!("{it}.session-evidence"))[..]).unwrap()
@@ -281,13 +296,13 @@ async fn session_proof_covers_all_its_logs() {
 
     audit(
         &kit,
-        "prove --rows collectors --log 2 --out c.inherited-rows",
+        "evidence prove --rows collectors --log 2 --out c.inherited-rows",
         DONE,
         "gateway",
     );
     audit(
         &kit,
-        "prove --rows collectors --log 3 --out none.inherited-rows",
+        "evidence prove --rows collectors --log 3 --out none.inherited-rows",
         FAILED,
         "no successor",
     );

@@ -52,7 +52,7 @@ fn rehearse(kit: &Kit, address: &str, flags: &str) -> std::process::Output {
 async fn two_logs(address: &str) -> Kit {
     let kit = Kit::start();
     let mut gateway = collector(&kit, &signer(&kit, "gateway").await);
-    let back_up = format!("backup {address}");
+    let back_up = format!("cluster backup {address}");
     append_batch(&kit, "first", 300).await;
     audit(&kit, &back_up, 0, "verified");
 
@@ -151,10 +151,15 @@ async fn deleted_manifest_does_not_go_unnoticed() {
 
     Damage::Removed.apply(&root(&kit).join(Manifest::name(2)));
     expect(&rehearse(&kit, "backup", ""), 0, WARNING);
-    audit(&kit, "backup backup --check", 4, WARNING);
+    audit(&kit, "cluster backup backup --check", 4, WARNING);
 
     Damage::Removed.apply(&root(&kit).join(Manifest::name(1)));
-    audit(&kit, "backup backup --check", 4, "this is not a backup");
+    audit(
+        &kit,
+        "cluster backup backup --check",
+        4,
+        "this is not a backup",
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -163,14 +168,24 @@ async fn printed_commands_quote_the_address() {
     expect(&rehearse(&kit, "a&b", ""), 0, "backup 'a&b' --check");
 
     Damage::Removed.apply(&kit.plan().root.join("a&b/genesis.bin"));
-    audit(&kit, "backup a&b --check", 4, "backup 'a&b' --reread all");
+    audit(
+        &kit,
+        "cluster backup a&b --check",
+        4,
+        "backup 'a&b' --reread all",
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exported_archive_replays() {
     let kit = two_logs("backup").await;
-    audit(&kit, "node policy --out all.policy", 0, "");
-    audit(&kit, "backup backup --to-archive tiles", 0, "entries");
+    audit(&kit, "cluster trust-policy --out all.policy", 0, "");
+    audit(
+        &kit,
+        "cluster backup backup --to-archive tiles",
+        0,
+        "entries",
+    );
 
     audit(
         &kit,
@@ -186,7 +201,7 @@ async fn exported_archive_replays() {
     );
     audit(
         &kit,
-        "backup backup --to-archive tiles",
+        "cluster backup backup --to-archive tiles",
         1,
         "a new directory",
     );
@@ -327,27 +342,37 @@ async fn payloads_go_where_they_are_sent(address: &str, payloads: &str) -> Kit {
     let apart = format!("--keys keys --payloads-to {payloads}");
     audit(
         &kit,
-        &format!("backup {address} --payloads {apart}"),
+        &format!("cluster backup {address} --payloads {apart}"),
         0,
         "1 added",
     );
-    audit(&kit, &format!("backup {address}"), 1, "--payloads-to");
-    audit(&kit, &format!("backup {address} --check"), 0, "NOT CHECKED");
     audit(
         &kit,
-        &format!("backup {address} --check --keys keys"),
+        &format!("cluster backup {address}"),
         1,
         "--payloads-to",
     );
     audit(
         &kit,
-        "backup second --payloads --keys keys",
+        &format!("cluster backup {address} --check"),
+        0,
+        "NOT CHECKED",
+    );
+    audit(
+        &kit,
+        &format!("cluster backup {address} --check --keys keys"),
+        1,
+        "--payloads-to",
+    );
+    audit(
+        &kit,
+        "cluster backup second --payloads --keys keys",
         1,
         "the keys of another backup",
     );
     audit(
         &kit,
-        &format!("backup {address} --check {apart}"),
+        &format!("cluster backup {address} --check {apart}"),
         0,
         "1 decrypted",
     );
@@ -371,7 +396,7 @@ async fn payloads_can_be_apart_and_keys_are_in_no_bucket() {
     let kit = payloads_go_where_they_are_sent("backup", "sealed").await;
     assert!(!root(&kit).join("payloads").exists());
 
-    let keys_in_a_bucket = "backup backup --payloads --keys s3://bucket/keys";
+    let keys_in_a_bucket = "cluster backup backup --payloads --keys s3://bucket/keys";
     audit(&kit, keys_in_a_bucket, 1, "a local directory");
     let keys = kit.plan().root.join("keys");
     let refused = unsteady(&kit, 9, false).check_payload_places(&keys);
@@ -396,8 +421,8 @@ mod acceptance {
         let address = address("locked", "two/logs");
         let kit = two_logs(&address).await;
 
-        audit(&kit, "node policy --out all.policy", 0, "");
-        let check = format!("backup {address} --check --policy all.policy");
+        audit(&kit, "cluster trust-policy --out all.policy", 0, "");
+        let check = format!("cluster backup {address} --check --policy all.policy");
         audit(&kit, &check, 0, "VERIFIED");
         expect(&rehearse(&kit, &address, ""), 0, "of 2 logs");
         expect(&rehearse(&kit, &address, " --last-log"), 0, "NOT REPLAYED");
@@ -409,13 +434,17 @@ mod acceptance {
         let (entries, sealed) = (address("locked", "entries"), address("plain", "sealed"));
         let kit = payloads_go_where_they_are_sent(&entries, &sealed).await;
         for bucket in ["locked", "versioned"] {
-            let line = format!("backup {} --payloads --keys other", address(bucket, "all"));
+            let line = format!(
+                "cluster backup {} --payloads --keys other",
+                address(bucket, "all")
+            );
             audit(&kit, &line, 1, "is versioned or locked");
         }
 
         let erase = format!("payload erase --tenant {TENANT} --subject u-1 --ground asked");
         expect(&kit.typed("admin", &format!("{erase} {REGISTRARS}")), 0, "");
-        let line = format!("backup {entries} --payloads --keys keys --payloads-to {sealed}");
+        let line =
+            format!("cluster backup {entries} --payloads --keys keys --payloads-to {sealed}");
         audit(&kit, &line, 0, "1 destroyed");
 
         let bucket = Address::parse(Path::new(&sealed)).unwrap().open().unwrap();

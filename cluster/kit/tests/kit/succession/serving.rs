@@ -68,9 +68,17 @@ async fn with_moved_logs() -> Kit {
     }
     kit.end_log();
     kit.end_log();
-    expect(&kit.typed("auditor", "archive archive"), 0, "");
-    expect(&kit.typed("auditor", "backup backup"), 0, "");
-    expect(&kit.typed("auditor", "node policy --out all.policy"), 0, "");
+    expect(
+        &kit.typed("auditor", "evidence archive export archive"),
+        0,
+        "",
+    );
+    expect(&kit.typed("auditor", "cluster backup backup"), 0, "");
+    expect(
+        &kit.typed("auditor", "cluster trust-policy --out all.policy"),
+        0,
+        "",
+    );
     fs::rename(
         kit.plan().root.join("node-1/logs"),
         kit.plan().root.join("cold"),
@@ -143,23 +151,23 @@ async fn archive_readers_are_authorized_and_logged() {
         format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip");
     expect(&kit.typed("tenant", &export), 0, "");
     expect(
-        &kit.typed("tenant", "verify s.zip --policy all.policy"),
+        &kit.typed("tenant", "evidence verify s.zip --policy all.policy"),
         0,
         "VERIFIED",
     );
     expect(
-        &kit.typed("auditor", "tail --from 0 --once --output json"),
+        &kit.typed("auditor", "log tail --from 0 --once --output json"),
         0,
         &format!("log 0 at {}: case-7", proofline_cluster::spiffe("shelf")),
     );
 
-    expect(&kit.typed("tenant", "entry 0"), 0, "");
+    expect(&kit.typed("tenant", "log show 0"), 0, "");
     let revoke = format!(
-        "role revoke {} auditor --tenant {TENANT} {REGISTRARS}",
+        "access role revoke {} auditor --tenant {TENANT} {REGISTRARS}",
         proofline_cluster::spiffe("tenant")
     );
     expect(&kit.typed("admin", &revoke), 0, "");
-    expect(&kit.typed("tenant", "entry 0"), 6, "AUDITOR");
+    expect(&kit.typed("tenant", "log show 0"), 6, "AUDITOR");
 }
 
 #[tokio::test]
@@ -183,7 +191,7 @@ async fn tile_evidence_reports_missing_signatures() {
         &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip"),
     );
     expect(
-        &kit.typed("tenant", "verify s.zip --policy all.policy"),
+        &kit.typed("tenant", "evidence verify s.zip --policy all.policy"),
         0,
         "signatures",
     );
@@ -222,8 +230,15 @@ async fn readers_get_signatures_from_backup_server() {
         0,
         "",
     );
-    let verified = kit.typed("tenant", "verify s.zip --policy all.policy --output json");
+    let verified = kit.typed(
+        "tenant",
+        "evidence verify s.zip --policy all.policy --output json",
+    );
     expect(&verified, 0, "batch-signatures");
     assert!(!String::from_utf8_lossy(&verified.stdout).contains("signatures-missing"));
-    expect(&kit.typed("auditor", "backup second-backup"), 0, "verified");
+    expect(
+        &kit.typed("auditor", "cluster backup second-backup"),
+        0,
+        "verified",
+    );
 }

@@ -86,9 +86,10 @@ impl Shelf {
 
     fn back_up(&self) {
         expect(
-            &self
-                .kit
-                .typed("auditor", "backup backup --payloads --keys keys-of-backup"),
+            &self.kit.typed(
+                "auditor",
+                "cluster backup backup --payloads --keys keys-of-backup",
+            ),
             0,
             "",
         );
@@ -160,7 +161,7 @@ async fn missing_empty_or_damaged_mount_is_named_and_stops_no_verdict() {
     let mut shelf = Shelf::with_a_moved_log().await;
     let (shared, away) = (shelf.kit.path("shared"), shelf.kit.path("away"));
     shelf.until_whole(2).await;
-    expect(&shelf.kit.typed("auditor", "replay"), 0, "");
+    expect(&shelf.kit.typed("auditor", "evidence replay"), 0, "");
 
     fs::rename(&shared, &away).unwrap();
     shelf.until_problem("mount it").await;

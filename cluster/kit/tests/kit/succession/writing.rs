@@ -57,7 +57,7 @@ async fn batch_in_an_archived_log_is_not_re_signed() {
     )
     .unwrap();
     kit.start_node();
-    expect(&kit.typed("admin", "log list"), 0, "NOBODY");
+    expect(&kit.typed("admin", "cluster logs list"), 0, "NOBODY");
 
     let done = collector(&kit, &signer)
         .append((1..=3).flat_map(|source| events("s", source)).collect())
@@ -113,7 +113,11 @@ async fn old_client_gets_receipts_and_a_hint() {
             "{refusal}"
         );
     }
-    expect(&kit.typed("admin", "membership remove 1"), 1, "keeps log 0");
+    expect(
+        &kit.typed("admin", "cluster node remove 1"),
+        1,
+        "keeps log 0",
+    );
 }
 
 #[tokio::test]

@@ -349,30 +349,6 @@ pub(super) fn call_of(store: &impl Store, outcome: u64) -> Result<Vec<u64>, Stor
     Ok(Vec::new())
 }
 
-/// Returns the denied and held calls among a session's last entries before `end`.
-pub(super) fn blocked_calls(
-    store: &impl Store,
-    tenant: &str,
-    session: &str,
-    end: u64,
-) -> Result<Vec<u64>, StoreFault> {
-    let mut list = KeyList::open(store, map_key(Dimension::Session, tenant, session))?;
-    let at = list.position_of(end)?;
-
-    let mut found = Vec::new();
-    for position in at.saturating_sub(SEARCHED_MAX)..at {
-        let ParsedEntry { core, event } = ParsedEntry::read(store, list.index(position)?)?;
-        let body = event.and_then(|event| event.body);
-        let verdict = core.decision.unwrap_or_default().verdict();
-
-        let is_blocked = !matches!(verdict, v1::Verdict::Allow | v1::Verdict::Unspecified);
-        if is_blocked && matches!(body, Some(EventBody::ActionIntent(_))) {
-            found.push(core.index);
-        }
-    }
-    Ok(found)
-}
-
 /// Returns an outcome which shows that a call ran, if one follows it closely.
 pub(super) fn outcome_of(store: &impl Store, call: u64) -> Result<Option<u64>, StoreFault> {
     let Some((intent, mut list)) = with_session(store, call)? else {

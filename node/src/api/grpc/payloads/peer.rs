@@ -5,10 +5,7 @@ use proofline_proto::{
     Reason,
     content::PAYLOAD_BATCH_MAX,
     logs,
-    peer::{
-        HeldPayload, ListPayloadsRequest, ListPayloadsResponse, PayloadPlace, StorePayloadResponse,
-        TakenPayload,
-    },
+    peer::{HeldPayload, ListPayloadsRequest, ListPayloadsResponse, PayloadPlace, TakenPayload},
     v1::{PutPayloadsResponse, ReadPayloadsResponse},
 };
 use tonic::Status;
@@ -28,17 +25,6 @@ use crate::{
 const LISTED_MAX: u32 = 1_000;
 
 impl NodeContext {
-    pub(in crate::api::grpc) async fn store_payload_here(
-        &self,
-        payload: HeldPayload,
-    ) -> Result<StorePayloadResponse, Status> {
-        self.store_for_peer(vec![payload])
-            .await?
-            .into_iter()
-            .collect::<Result<(), _>>()
-            .map(|()| StorePayloadResponse {})
-    }
-
     pub(in crate::api::grpc) async fn store_payloads_here(
         &self,
         payloads: Vec<HeldPayload>,

@@ -620,7 +620,6 @@ fn withheld(
     Ok(is_expired.then(|| expired(payload.index)))
 }
 
-/// Clients before release 0.3.0 know no other reason for a dropped payload.
 fn not_uploaded(payload: &CommittedPayload) -> Status {
     let why = match DroppedPayload::of(&payload.commitment) {
         Some(dropped) => format!("was dropped by its collector ({})", dropped.reason.name()),

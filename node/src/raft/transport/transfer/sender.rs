@@ -24,7 +24,7 @@ use proofline_proto::peer::{
 };
 use tokio::{sync::mpsc, task, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Request, Status, transport::Channel};
+use tonic::{Request, Status, transport::Channel};
 
 use super::{CHUNK_QUEUE_CAPACITY, CONTEXT, TransferError};
 use crate::{
@@ -40,8 +40,6 @@ use crate::{
 const CHUNK_BYTES: usize = 1 << 20;
 /// Interval between progress checks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A node of release 0.1.0 does not report progress while it checks a snapshot.
-const LEGACY_RECEIVER_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// Sends `snapshot` to the node that `request` addresses, and waits until it is installed, or has
 /// made no progress for `stall_timeout`.
@@ -69,20 +67,11 @@ pub(in crate::raft::transport) async fn send(
     let coming = GetArrivalsRequest {
         coming: files.iter().map(header_of).collect(),
     };
-    let (arrived, stall_timeout) =
-        match tokio::time::timeout(stall_timeout, client.get_arrivals(coming))
-            .await
-            .unwrap_or_else(|_| Err(stalled(stall_timeout)))
-        {
-            Ok(answer) => (
-                answer.into_inner().digests.into_iter().collect(),
-                stall_timeout,
-            ),
-            Err(status) if status.code() == Code::Unimplemented => {
-                (BTreeSet::new(), LEGACY_RECEIVER_TIMEOUT)
-            }
-            Err(status) => return Err(unreachable(&status).into()),
-        };
+    let arrivals = tokio::time::timeout(stall_timeout, client.get_arrivals(coming))
+        .await
+        .unwrap_or_else(|_| Err(stalled(stall_timeout)))
+        .map_err(|status| unreachable(&status))?;
+    let arrived = BTreeSet::from_iter(arrivals.into_inner().digests);
     tracing::info!(
         files = count,
         arrived_before = arrived.len(),

@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use proofline_client::{CallError, Fault, MembershipError, Reason};
+use proofline_client::{Fault, MembershipError, Reason};
 use proofline_joining::{Fingerprint, Member, NodePlacement};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::decode_canonical;
@@ -67,7 +67,10 @@ impl NewNode {
             genesis,
             nodes,
             retired,
-        } = admission_inputs(connection).await?;
+        } = connection
+            .client
+            .send(&v1::GetAdmissionInputsRequest {})
+            .await?;
         let registered = nodes.iter().chain(&retired).map(|node| node.node_id);
         let highest = status
             .nodes
@@ -174,33 +177,6 @@ impl NewNode {
         };
         placement(self.node_id, &self.genesis, members.chain([own]).collect())
     }
-}
-
-/// Nodes of earlier releases give only the genesis, from the first log.
-async fn admission_inputs(connection: &Connection) -> Result<v1::GetAdmissionInputsResponse> {
-    let request = v1::GetAdmissionInputsRequest {};
-    match connection.client.send(&request).await {
-        Err(CallError::Refused(refusal)) if refusal.code == tonic::Code::Unimplemented => (),
-        result => return Ok(result?),
-    }
-
-    let request = v1::GetEntryRequest { index: 0 };
-    let entry = connection
-        .client
-        .of_log(0)
-        .send(&request)
-        .await
-        .context("a new node needs the genesis of the first log")?
-        .entry;
-
-    let core: v1::EntryCore = decode_canonical("EntryCore", &v1::Entry::decode(&entry[..])?.core)?;
-    let Some(v1::entry_core::Body::Genesis(genesis)) = core.body else {
-        bail!("entry 0 is not a genesis entry")
-    };
-    Ok(v1::GetAdmissionInputsResponse {
-        genesis: Some(genesis),
-        ..Default::default()
-    })
 }
 
 /// Removes the lost node, waits until the new one runs, and adds it as a member.

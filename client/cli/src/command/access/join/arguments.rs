@@ -34,12 +34,7 @@ pub(crate) enum JoinCommand {
         signs: Vec<SigningRoleName>,
         /// Your subject at the identity provider, as in events, or with --tenant your e-mail
         /// address: without it you cannot approve calls of agents
-        #[arg(
-            long = "person",
-            alias = "subject",
-            default_value = "",
-            hide_default_value = true
-        )]
+        #[arg(long = "person", default_value = "", hide_default_value = true)]
         subject: String,
         #[command(flatten)]
         place: JoinPaths,

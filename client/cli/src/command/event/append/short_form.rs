@@ -15,7 +15,7 @@ pub(super) struct CallerDefaults {
     #[arg(long)]
     agent: Option<String>,
     /// Person of events in a relay's form that name none
-    #[arg(long = "person", alias = "subject")]
+    #[arg(long = "person")]
     subject: Option<String>,
     /// Identity provider of the people in events of a relay's form
     #[arg(long)]

@@ -43,10 +43,6 @@ pub(crate) enum ImportCommand {
     #[command(after_help = AUDIT_HELP)]
     #[command(mut_arg("issuer", |issuer| issuer.required_unless_present(Resettable::Reset)))]
     Audit(AuditArguments),
-    /// The earlier name of `audit`
-    #[command(hide = true)]
-    #[command(after_help = "Example:\n  proofline event import ocsf audit.jsonl --dry-run")]
-    Ocsf(AuditArguments),
 }
 
 #[derive(Debug, Args)]

@@ -25,7 +25,10 @@ async fn continue_from(world: &mut World, place: usize, known: &str) {
         "",
     );
     expect(
-        &world.typed("admin", &format!("log sign plan/order --yes {REGISTRARS}")),
+        &world.typed(
+            "admin",
+            &format!("cluster logs sign plan/order --yes {REGISTRARS}"),
+        ),
         DONE,
         "",
     );
@@ -46,7 +49,7 @@ async fn shorter_history_needs_a_loss_notice() {
     world.append_through(&mut gateway, &[0, 1, 2]).await;
     audit(
         &world,
-        "checkpoint --held away.json --out oldest.checkpoint",
+        "evidence checkpoint --held away.json --out oldest.checkpoint",
         DONE,
         "",
     );
@@ -57,11 +60,11 @@ async fn shorter_history_needs_a_loss_notice() {
     let lost = world.append_through(&mut gateway, &[0, 1]).await;
     audit(
         &world,
-        &format!("prove --index {lost} --out lost.tlog-proof"),
+        &format!("evidence prove --index {lost} --out lost.tlog-proof"),
         DONE,
         "",
     );
-    audit(&world, "archive tiles", DONE, "");
+    audit(&world, "evidence archive export tiles", DONE, "");
     // One reader sees more than the operators will find.
     audit(
         &world,
@@ -74,7 +77,7 @@ async fn shorter_history_needs_a_loss_notice() {
     );
     audit(
         &world,
-        "checkpoint --held ahead.json --out ahead.checkpoint",
+        "evidence checkpoint --held ahead.json --out ahead.checkpoint",
         DONE,
         "",
     );
@@ -94,51 +97,51 @@ async fn shorter_history_needs_a_loss_notice() {
         "checkpoint",
         "entry 1",
         "lineage --session s TENANT",
-        "tail --once",
-        "archive tiles",
-        "prove --index 1 --out 1.proof",
+        "log tail --once",
+        "evidence archive export tiles",
+        "evidence prove --index 1 --out 1.proof",
     ] {
         audit(&world, line, UNDECIDED, "proofline cluster trust-policy");
     }
     audit(
         &world,
-        "node policy --held none.json --out new.policy",
+        "cluster trust-policy --held none.json --out new.policy",
         DONE,
         &known,
     );
     audit(
         &world,
-        "node policy --held ahead.json --out ahead.policy",
+        "cluster trust-policy --held ahead.json --out ahead.policy",
         DONE,
         &ahead,
     );
     fs::write(world.plan().policy(), file(&world, "new.policy")).unwrap();
-    audit(&world, "checkpoint", DONE, &known);
+    audit(&world, "evidence checkpoint", DONE, &known);
     audit(
         &world,
-        "checkpoint --held away.json",
+        "evidence checkpoint --held away.json",
         DONE,
         "extends the held checkpoint",
     );
     audit(
         &world,
-        "checkpoint --held ahead.json",
+        "evidence checkpoint --held ahead.json",
         UNDECIDED,
         "ENTRIES ARE LOST",
     );
     audit(
         &world,
-        "node policy --held ahead.json --out again.policy",
+        "cluster trust-policy --held ahead.json --out again.policy",
         DONE,
         &ahead,
     );
     audit(
         &world,
-        "verify lost.tlog-proof",
+        "evidence verify lost.tlog-proof",
         UNDECIDED,
         "ENTRIES ARE LOST",
     );
-    audit(&world, &format!("entry {lost}"), FAILED, "is lost");
+    audit(&world, &format!("log show {lost}"), FAILED, "is lost");
 
     audit(&world, "lineage --session s TENANT", UNDECIDED, &known);
     audit(
@@ -155,30 +158,30 @@ async fn shorter_history_needs_a_loss_notice() {
     );
     let said = audit(
         &world,
-        "verify s.zip --consistent-with oldest.checkpoint",
+        "evidence verify s.zip --consistent-with oldest.checkpoint",
         UNDECIDED,
         "completeness: incomplete",
     );
     assert!(said.contains("log 0: 2 of"), "{said}");
     audit(
         &world,
-        "verify s.zip --consistent-with ahead.checkpoint",
+        "evidence verify s.zip --consistent-with ahead.checkpoint",
         UNDECIDED,
         "ENTRIES ARE LOST",
     );
     audit(
         &world,
-        "prove --session s TENANT --out s.session-evidence",
+        "evidence prove --session s TENANT --out s.session-evidence",
         UNDECIDED,
         "completeness: incomplete",
     );
-    audit(&world, "archive tiles", DONE, "lost/0");
+    audit(&world, "evidence archive export tiles", DONE, "lost/0");
     for line in [
         "session show s TENANT",
-        "tail --once --from 0",
+        "log tail --once --from 0",
         "replay",
-        "archive-check tiles",
-        "replay --archive tiles",
+        "evidence archive check tiles",
+        "evidence replay --archive tiles",
     ] {
         audit(&world, line, DONE, &known);
     }
@@ -238,7 +241,7 @@ async fn uncommitted_entry_does_not_replace_an_archived_one() {
             world.published(place, last + 1).await;
         }
     }
-    audit(&world, "archive tiles", DONE, "");
+    audit(&world, "evidence archive export tiles", DONE, "");
 
     let plan = format!(
         "plan --config node-{}.toml --reason fire --out doubtful --checkpoint tiles/checkpoint",
@@ -254,9 +257,14 @@ async fn uncommitted_entry_does_not_replace_an_archived_one() {
     let set_aside = file(&world, "plan/set-aside");
     assert!(String::from_utf8_lossy(&set_aside).contains("never-committed"));
 
-    audit(&world, "node policy --out new.policy", DONE, "are lost");
+    audit(
+        &world,
+        "cluster trust-policy --out new.policy",
+        DONE,
+        "are lost",
+    );
     fs::write(world.plan().policy(), file(&world, "new.policy")).unwrap();
-    audit(&world, &format!("entry {lost}"), FAILED, "is lost");
+    audit(&world, &format!("log show {lost}"), FAILED, "is lost");
 }
 
 #[tokio::test]
@@ -265,13 +273,13 @@ async fn survivor_answers_fully_unserved_log_fails() {
     world
         .append_through(&mut world.collector("gateway").await, &[0])
         .await;
-    audit(&world, "checkpoint --held away.json", DONE, "");
+    audit(&world, "evidence checkpoint --held away.json", DONE, "");
     world.end_log();
     continue_from(&mut world, 0, "").await;
     assert!(
         !audit(
             &world,
-            "node policy --out new.policy",
+            "cluster trust-policy --out new.policy",
             DONE,
             "after the loss of a majority"
         )
@@ -285,7 +293,7 @@ async fn survivor_answers_fully_unserved_log_fails() {
         DONE,
         "4 logs without a gap",
     );
-    audit(&world, "archive tiles", DONE, "");
+    audit(&world, "evidence archive export tiles", DONE, "");
 
     world.cluster.stop_all().await.unwrap();
     fs::rename(
@@ -297,8 +305,8 @@ async fn survivor_answers_fully_unserved_log_fails() {
     for line in [
         "checkpoint",
         "log query --session s TENANT --from 1000000000000",
-        "archive tiles",
-        "node policy --out next.policy",
+        "evidence archive export tiles",
+        "cluster trust-policy --out next.policy",
     ] {
         audit(&world, line, DONE, "");
     }
@@ -325,19 +333,19 @@ async fn survivor_answers_fully_unserved_log_fails() {
     // A reader who last saw log 0 can work, and is compared once that log is back.
     audit(
         &world,
-        "entry 3000000000000 --held away.json",
+        "log show 3000000000000 --held away.json",
         DONE,
         "warning: nobody serves log 0",
     );
     audit(
         &world,
-        "node policy --held away.json --out away.policy",
+        "cluster trust-policy --held away.json --out away.policy",
         DONE,
         "warning: nobody serves log 0",
     );
     audit(
         &world,
-        "checkpoint --held away.json",
+        "evidence checkpoint --held away.json",
         UNDECIDED,
         "warning: nobody serves log 0",
     );
@@ -346,5 +354,5 @@ async fn survivor_answers_fully_unserved_log_fails() {
         world.plan().root.join("node-1/logs/0"),
     )
     .unwrap();
-    audit(&world, "checkpoint --held away.json", DONE, "");
+    audit(&world, "evidence checkpoint --held away.json", DONE, "");
 }

@@ -79,7 +79,7 @@ async fn across_ends(seed: u64, version: u32) {
 
     compare_queries(&mut story);
     compare_packs(&story);
-    story.stage.kit.text(&["replay"]);
+    story.stage.kit.text(&["evidence", "replay"]);
 }
 
 fn options(query: &Query) -> String {

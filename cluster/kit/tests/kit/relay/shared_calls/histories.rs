@@ -235,6 +235,6 @@ async fn routes_repeats_wipes_and_ends_change_no_call() {
         }
 
         assert_eq!(pair.kit.unresolved(), 0);
-        pair.kit.text(&["replay"]);
+        pair.kit.text(&["evidence", "replay"]);
     }
 }

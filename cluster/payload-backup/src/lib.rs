@@ -1,3 +1,0 @@
-//! The former name of [`proofline_backup::payloads`].
-
-pub use proofline_backup::payloads::*;
