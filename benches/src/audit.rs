@@ -96,7 +96,7 @@ impl AuditBench {
 
     /// Returns a call, and its outcome unless it is held.
     fn events(&self, number: u64) -> Vec<Bytes> {
-        let [mut intent, outcome] = call(number, proofline_proto::clock::now_unix_ns());
+        let [mut intent, outcome] = call(number, proofline_util::clock::now_unix_ns());
         let is_held = scatter(number, 13) % 1_000 < self.held;
         if let Some(Body::ActionIntent(v1::ActionIntent {
             tool: Some(tool), ..

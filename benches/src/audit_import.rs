@@ -12,10 +12,8 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::{generate_key, write_key};
 use proofline_cluster::{Binaries, TENANT, Tls, spiffe};
-use proofline_proto::{
-    clock,
-    v1::{self, command::Action},
-};
+use proofline_proto::v1::{self, command::Action};
+use proofline_util::clock;
 use proofline_verifier::rfc3339_of_nanoseconds;
 use serde_json::{Value, json};
 

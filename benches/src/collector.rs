@@ -12,10 +12,8 @@ use clap::Args;
 use proofline_client::{
     Client, Collector, LaneName, LaneSigner, Profile, RetryPolicy, SourceEvent, read_key,
 };
-use proofline_proto::{
-    clock,
-    v1::{self, event::Body},
-};
+use proofline_proto::v1::{self, event::Body};
+use proofline_util::clock;
 
 #[derive(Debug, Args)]
 pub(crate) struct CollectorBench {

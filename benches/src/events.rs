@@ -2,7 +2,8 @@
 //! with what it measures.
 
 use proofline_apply_bench::intent;
-use proofline_proto::{clock, v1};
+use proofline_proto::v1;
+use proofline_util::clock;
 use prost::{Message as _, bytes::Bytes};
 
 /// An encoded event whose id is replaced for each copy.

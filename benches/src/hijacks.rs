@@ -11,10 +11,8 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use proofline_client::{Client, Link};
 use proofline_cluster::{Binaries, PlannedRelay, RelaySettings, TENANT, Tls};
-use proofline_proto::{
-    clock,
-    v1::{self, command::Action},
-};
+use proofline_proto::v1::{self, command::Action};
+use proofline_util::clock;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -15,10 +15,8 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use proofline_client::{Client, Epoch, LANES, LaneName, Sequence, VolatileLane};
 use proofline_cluster::{Binaries, ORIGIN, PlannedRelay, RelaySettings, TENANT, Tls};
-use proofline_proto::{
-    clock,
-    v1::{self, event::Body},
-};
+use proofline_proto::v1::{self, event::Body};
+use proofline_util::clock;
 use prost::{Message as _, bytes::Bytes};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;

@@ -11,10 +11,8 @@ use proofline_client::{
     Client, Profile, RetryPolicy, Signatory, generate_key, read_key, sign_command, write_key,
 };
 use proofline_cluster::{Binaries, ORIGIN, Plan, TENANT, spiffe};
-use proofline_proto::{
-    shell,
-    v1::{self, command::Action},
-};
+use proofline_proto::v1::{self, command::Action};
+use proofline_text::shell;
 use proofline_verifier::EntryIndex;
 use serde_json::Value;
 

@@ -18,10 +18,8 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use proofline_client::SessionName;
 use proofline_cluster::{Binaries, Cluster, Plan, TENANT, Tls};
-use proofline_proto::{
-    clock,
-    v1::{self, command::Action},
-};
+use proofline_proto::v1::{self, command::Action};
+use proofline_util::clock;
 use proofline_verifier::EntryIndex;
 use prost::Message as _;
 use serde_json::Value;
@@ -377,7 +375,7 @@ impl Demo {
         print_indented(&format!(
             "reached   {}: {} customer records",
             reached.join(", "),
-            thousands(self.records)
+            proofline_verifier::model::grouped(self.records)
         ));
 
         let attempts = self.egress_attempts;
@@ -533,7 +531,7 @@ impl Demo {
         print_indented(&format!(
             "{} calls: {denied} denied, {answered} answered by a responder, {pending} waiting for \
              you",
-            thousands(calls)
+            proofline_verifier::model::grouped(calls)
         ));
 
         target_log::import(&self.admin, &self.work).await?;
@@ -649,17 +647,6 @@ fn outcomes(report: &Value) -> (usize, usize) {
         .filter(|check| check.pointer("/outcome") == Some(&Value::from("pass")))
         .count();
     (passed, made.len())
-}
-
-fn thousands(number: u64) -> String {
-    let digits = number.to_string();
-    let groups: Vec<&str> = digits
-        .as_bytes()
-        .rchunks(3)
-        .rev()
-        .filter_map(|group| std::str::from_utf8(group).ok())
-        .collect();
-    groups.join(",")
 }
 
 /// Shortens a path that lies below the current directory.

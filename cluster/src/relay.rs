@@ -16,11 +16,11 @@ use proofline_client::{
     write_file, write_key,
 };
 use proofline_proto::{
-    clock,
     feature::Feature,
-    text_file::read_text,
     v1::{self, command::Action},
 };
+use proofline_text::text_file::read_text;
+use proofline_util::clock;
 use serde::Deserialize;
 use tokio::net::TcpStream;
 

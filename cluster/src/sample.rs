@@ -9,10 +9,10 @@ use anyhow::{Context as _, Result};
 use proofline_client::{IfExists, write_file};
 use proofline_cluster::TENANT;
 use proofline_proto::{
-    clock,
     units::{DAY_NS, HOUR_NS, SECOND_NS},
     v1,
 };
+use proofline_util::clock;
 use serde_json::Value;
 
 /// What the sample's own tools do. The coding agents' tools are in the shipped map `claude-code`.

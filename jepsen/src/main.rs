@@ -22,7 +22,7 @@ use proofline_jepsen::{
     succession::{self, Scenario},
     world::RunNetwork,
 };
-use proofline_proto::clock;
+use proofline_util::clock;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::arguments::{

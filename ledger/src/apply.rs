@@ -5,6 +5,7 @@
 //! submissions in the same order, at the same times, give the same entries, the same trees and the
 //! same state digest.
 
+use crate::state::Tx;
 use proofline_proto::{logs, v1};
 
 use crate::commands::access;
@@ -174,8 +175,8 @@ impl Ledger {
             Err(ApplyError::Refused(refusal)) => Outcome::Refused(refusal),
             Err(ApplyError::Store(fault)) => return Err(fault),
         };
-        containment::record_changes(self, writes)?;
-        standing::carry_out_due(self, writes)?;
+        containment::record_changes(&mut Tx::new(self, writes))?;
+        standing::carry_out_due(&mut Tx::new(self, writes))?;
         Ok(outcome)
     }
 
@@ -199,22 +200,24 @@ impl Ledger {
         ending::check_open(&self.log, item)?;
 
         match item {
-            PreparedItem::Batch(batch) => batch::apply(self, writes, batch).map(Outcome::Appended),
+            PreparedItem::Batch(batch) => {
+                batch::apply(&mut Tx::new(self, writes), batch).map(Outcome::Appended)
+            }
             PreparedItem::OpenLane(open) => {
-                batch::open_lane(self, writes, open).map(Outcome::Opened)
+                batch::open_lane(&mut Tx::new(self, writes), open).map(Outcome::Opened)
             }
             PreparedItem::Command(command) => {
-                commands::apply(self, writes, command).map(Outcome::Commanded)
+                commands::apply(&mut Tx::new(self, writes), command).map(Outcome::Commanded)
             }
             PreparedItem::Checkpoint(note) => self.publish(writes, note),
             PreparedItem::Commitment(prepared) => {
-                commitment::commit(self, writes, prepared).map(Outcome::Committed)
+                commitment::commit(&mut Tx::new(self, writes), prepared).map(Outcome::Committed)
             }
             PreparedItem::Access(access) => {
-                access::record(self, writes, access).map(Outcome::Recorded)
+                access::record(&mut Tx::new(self, writes), access).map(Outcome::Recorded)
             }
             PreparedItem::Delivery(delivery) => {
-                outbox::deliver(self, writes, delivery).map(Outcome::Delivered)
+                outbox::deliver(&mut Tx::new(self, writes), delivery).map(Outcome::Delivered)
             }
             PreparedItem::Genesis(_) => Err(Refusal::AlreadyBegun {
                 origin: self.log.origin.clone(),

@@ -30,6 +30,7 @@ pub(crate) mod token_keys;
 pub(crate) mod tools;
 mod webauthn;
 
+use crate::state::Tx;
 use proofline_proto::{feature::Feature, v1, with_command};
 use v1::command::Action;
 use v1::entry_core::Body;
@@ -43,7 +44,6 @@ use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
 use crate::prepare::PreparedCommand;
 use crate::prepare::versions;
-use crate::state::Ledger;
 use crate::state::log::EntryDraft;
 use crate::storage::key;
 use crate::storage::row::OperatorRow;
@@ -67,32 +67,31 @@ pub(crate) fn needed_role(action: &Action) -> v1::OperatorRole {
 
 /// Executes a command, or returns why it is refused. A refused command changes nothing.
 pub(crate) fn apply(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     command: &PreparedCommand,
 ) -> Result<EntryIndex, ApplyError> {
     let spec = spec_of(&command.action);
-    versions::check_command(&command.action, spec.version, ledger.log.version)?;
+    versions::check_command(&command.action, spec.version, tx.ledger.log.version)?;
 
     let signed = &command.signed;
     let is_by_passkey = signed.is_signed_by_passkeys_only();
     if is_by_passkey {
-        versions::check_in_force(Feature::Passkeys.version(), ledger.log.version)?;
+        versions::check_in_force(Feature::Passkeys.version(), tx.ledger.log.version)?;
     }
 
-    if let Some(at) = nonces::used_by(writes, signed)? {
-        let deferred = erasure::deferred_by(ledger, writes, &command.action, at)?;
+    if let Some(at) = nonces::used_by(tx.writes, signed)? {
+        let deferred = erasure::deferred_by(tx.ledger, tx.writes, &command.action, at)?;
         return Err(deferred.unwrap_or(Refusal::CommandReplayed { at }).into());
     }
 
-    let index = ledger.log.next();
-    let now = ledger.log.now();
+    let index = tx.ledger.log.next();
+    let now = tx.ledger.log.now();
     check_expiry(now, signed.expires_unix_ns)?;
     if is_by_passkey {
         passkeys::check_expiry(now, signed.expires_unix_ns)?;
     }
 
-    let signers = check_authority(writes, command, spec.authority, ledger.log.version)?;
+    let signers = check_authority(tx.writes, command, spec.authority, tx.ledger.log.version)?;
     let context = CommandContext {
         command,
         signers,
@@ -102,14 +101,14 @@ pub(crate) fn apply(
 
     // Looked up first, because the command may remove what it refers to.
     let tenant_id = match Referent::of(&command.action) {
-        Some(referent) if Feature::EntryKinds.is_in(ledger.log.version) => {
-            owner::tenant_of_referent(writes, referent)?
+        Some(referent) if Feature::EntryKinds.is_in(tx.ledger.log.version) => {
+            owner::tenant_of_referent(tx.writes, referent)?
         }
         _ => None,
     };
 
-    with_command!(&command.action, request => request.carry_out(ledger, writes, &context))?;
-    nonces::remember(writes, signed, index, now)?;
+    with_command!(&command.action, request => request.carry_out(tx, &context))?;
+    nonces::remember(tx.writes, signed, index, now)?;
 
     if let Some(tenant) = passkeys::passkey_tenant(&command.action)
         && is_by_passkey
@@ -119,22 +118,25 @@ pub(crate) fn apply(
             kind: v1::SignalKind::PasskeyCommand.into(),
             ..v1::Signal::default()
         };
-        outbox::put_for_all_webhooks(ledger, writes, tenant, &signal)?;
+        outbox::put_for_all_webhooks(tx, tenant, &signal)?;
     }
 
     if matches!(spec.changed, spec::SignerChange::Nodes) {
-        registry::keep_checkpoint(writes, index)?;
+        registry::keep_checkpoint(tx.writes, index)?;
     }
     if let Some(subject) = spec.changed.subject() {
-        writes.put_bytes(Table::Commands, key::command(&subject, index), Vec::new());
+        tx.writes
+            .put_bytes(Table::Commands, key::command(&subject, index), Vec::new());
     }
 
     let session = match &command.action {
-        Action::SealSession(request) => sealing::in_session(&mut ledger.sessions, writes, request)?,
+        Action::SealSession(request) => {
+            sealing::in_session(&mut tx.ledger.sessions, tx.writes, request)?
+        }
         _ => None,
     };
-    Ok(ledger.log.append(
-        writes,
+    Ok(tx.ledger.log.append(
+        tx.writes,
         EntryDraft {
             body: Body::Command(signed.clone()),
             session,
@@ -154,8 +156,7 @@ pub(crate) fn check_signers(
 
 /// Reapplies an operator change whose entry was lost. It is attributed to the next entry.
 pub(crate) fn reapply_lost(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     command: &PreparedCommand,
 ) -> Result<(), ApplyError> {
     if !matches!(
@@ -170,11 +171,11 @@ pub(crate) fn reapply_lost(
 
     let context = CommandContext {
         command,
-        signers: check_signers(writes, command, ledger.log.version)?,
-        index: ledger.log.next(),
-        now: ledger.log.now(),
+        signers: check_signers(tx.writes, command, tx.ledger.log.version)?,
+        index: tx.ledger.log.next(),
+        now: tx.ledger.log.now(),
     };
-    with_command!(&command.action, request => request.carry_out(ledger, writes, &context))
+    with_command!(&command.action, request => request.carry_out(tx, &context))
 }
 
 fn check_expiry(now: UnixNanos, expires: u64) -> Result<(), Refusal> {

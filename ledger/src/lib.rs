@@ -39,7 +39,6 @@ pub use index::postings::{KeyPostings, RecentKeys};
 pub use index::query::{QuestionProblem, tenant_query_problem};
 pub use model::endpoint::{Endpoint, Scheme};
 pub use model::erasure_scope::ErasureScope;
-pub use model::event::misformed;
 pub use model::outcome::{EXIT_CODE, UNREADABLE_RESULT};
 pub use model::purpose::{PurposeLimit, exceeded_limits};
 pub use model::refusal::Refusal;

@@ -66,6 +66,18 @@ pub(crate) struct ScratchBuffers {
     pub(crate) row: Vec<u8>,
 }
 
+/// What one apply changes: the ledger's memory, and the rows that it is about to write.
+pub(crate) struct Tx<'a, 'w> {
+    pub(crate) ledger: &'a mut Ledger,
+    pub(crate) writes: &'a mut WriteSet<'w>,
+}
+
+impl<'a, 'w> Tx<'a, 'w> {
+    pub(crate) fn new(ledger: &'a mut Ledger, writes: &'a mut WriteSet<'w>) -> Self {
+        Self { ledger, writes }
+    }
+}
+
 impl Ledger {
     /// Completes the appended entries once they fill a hash batch; waiting longer would evict them
     /// from the CPU cache. Code that appends many entries must call this.

@@ -12,6 +12,7 @@ mod starting_state;
 mod sweep;
 mod time_repair;
 
+use crate::state::Tx;
 use proofline_proto::{feature::Feature, v1};
 use prost::Message as _;
 use thiserror::Error;
@@ -205,8 +206,7 @@ impl Ledger {
         // them.
         for later in &loss.later_commands {
             commands::reapply_lost(
-                self,
-                writes,
+                &mut Tx::new(self, writes),
                 &PreparedCommand::new(later.clone(), &order.signed.origin)?,
             )?;
         }

@@ -17,8 +17,8 @@ use std::{
 use clap::Args;
 use ed25519_dalek::{SigningKey, pkcs8::DecodePrivateKey as _};
 use proofline_ledger::{Endpoint, check_genesis};
-use proofline_proto::text_file::read_text;
 use proofline_proto::v1::Genesis;
+use proofline_text::text_file::read_text;
 use prost::Message as _;
 
 pub(crate) use self::file::TlsPaths;
@@ -411,8 +411,7 @@ fn log_key(path: &Path, has_others: bool) -> Result<LogKey, ConfigError> {
 
 fn signing_key(path: &Path) -> Result<SigningKey, ConfigError> {
     let pem = zeroize::Zeroizing::new(
-        String::from_utf8_lossy(&proofline_proto::text_file::restore_text(read(path)?))
-            .into_owned(),
+        String::from_utf8_lossy(&proofline_text::text_file::restore_text(read(path)?)).into_owned(),
     );
     SigningKey::from_pkcs8_pem(&pem).map_err(|_| ConfigError::Key {
         path: path.to_owned(),

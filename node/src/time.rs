@@ -10,7 +10,7 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use proofline_proto::clock;
+use proofline_util::clock;
 use rustix::time::{ClockId, clock_gettime};
 use rustls_pki_types::UnixTime;
 

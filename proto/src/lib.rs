@@ -4,27 +4,16 @@
 //! This crate holds no decision logic. `docs/reference/formats.md` specifies what the messages mean
 //! and which bytes are hashed and signed. The types are generated from this crate's `.proto` files.
 
-// The hidden modules are shared by the node and its clients, and are not a stable API.
-#[doc(hidden)]
-pub mod backoff;
 #[doc(hidden)]
 pub mod built_in;
 #[doc(hidden)]
 pub mod canonical;
-pub mod clock;
-pub mod console;
 pub mod content;
 pub mod cut;
-#[doc(hidden)]
-pub mod device;
-#[doc(hidden)]
-pub mod durable;
 mod event;
 pub mod feature;
 pub mod fields;
 mod filter_mark;
-#[doc(hidden)]
-pub mod host;
 #[doc(hidden)]
 pub mod later;
 pub mod logs;
@@ -39,17 +28,10 @@ pub mod relayed;
 #[doc(hidden)]
 pub mod risk;
 #[doc(hidden)]
-pub mod shell;
-#[doc(hidden)]
-pub mod terminal;
-#[doc(hidden)]
 pub mod test_limits;
-pub mod text_file;
 mod token;
 #[doc(hidden)]
 pub mod units;
-#[doc(hidden)]
-pub mod user_agent;
 pub mod wire;
 
 /// Generated code, exempt from lints.

@@ -1,6 +1,6 @@
 //! Limits of the ledger that the test kit can make small, so that a quick test gets past them.
 //!
-//! They belong to a thread, and new threads inherit them with the [test clock](crate::clock). No
+//! They belong to a thread, and new threads inherit them with the test clock. No
 //! program sets them: nodes with different limits would diverge.
 
 use std::cell::Cell;
@@ -46,6 +46,6 @@ pub fn enter_small_limits(limits: SmallLimits) {
 }
 
 #[inline]
-pub(crate) fn current() -> SmallLimits {
+pub fn current() -> SmallLimits {
     SMALL_LIMITS.get()
 }

@@ -1,6 +1,6 @@
 //! CSV as in RFC 4180, safe to open in a spreadsheet or to print in a terminal.
 
-use proofline_proto::terminal::escape;
+use proofline_text::terminal::escape;
 
 /// Formats one record. Every cell is quoted, control characters are escaped, and a cell that a
 /// spreadsheet would run as a formula gets a leading apostrophe.

@@ -58,17 +58,17 @@ pub use proofline_proofs::{
     SESSION_EVIDENCE_FORMAT, STARTS_MAX, SessionLocation, SessionPosition, SetProofError,
     SignatureType, SignedError, SignedNote, SpanVerifier, SuccessionError, TLOG_PROOF_BYTES_MAX,
     TLOG_PROOF_HEADER, TREE_LEAF_CONTEXT, TREE_NODE_CONTEXT, Threshold, TimestampError,
-    TimestampRequest, TimestampRoots, TimestampToken, TlogProof, TlogProofError, TreeError,
-    TreeHash, TreeHead, TreeSize, TrustError, Understood, VerifiedCheckpoint, VerifiedPage,
-    VerifierKey, WATCH_KEY, WalkError, WindowError, action_of, batch_signed_bytes, checkpoint_in,
-    command_authority, command_signed_bytes, continued_by, cosignature_signed_bytes,
+    TimestampRequest, TimestampRoots, TimestampToken, TlogProof, TlogProofError, TraversalError,
+    TreeError, TreeHash, TreeHead, TreeSize, TrustError, Understood, VerifiedCheckpoint,
+    VerifiedPage, VerifierKey, WATCH_KEY, WindowError, action_of, batch_signed_bytes,
+    checkpoint_in, command_authority, command_signed_bytes, continued_by, cosignature_signed_bytes,
     decode_canonical, dimension_name, events_root, facts_digest, fold_path, fold_set, is_own_node,
     open_lane_signed_bytes, outlet_delivery_signed_bytes, parse_hash, parse_path, sample_positions,
     verify_command_signature, verify_consistency, verify_cosigned_by, verify_inclusion,
     verify_inherited_row, verify_open_lane, verify_outlet_delivery, verify_payload,
     verify_statement,
 };
-pub use proofline_proto::terminal::{escape, escape_json};
+pub use proofline_text::terminal::{escape, escape_json};
 pub use report::{Fact, Report};
 pub use reports::{FileReport, FileReports};
 pub use rfc3339::of_nanoseconds as rfc3339_of_nanoseconds;

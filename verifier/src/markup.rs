@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest as _, Sha256};
 
-use proofline_proto::terminal;
+use proofline_text::terminal;
 
 /// Maximum length of untrusted text before truncation, in characters.
 const CHARACTERS_MAX: usize = 240;

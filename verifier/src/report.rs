@@ -6,7 +6,7 @@ use proofline_proofs::{
     Check, CheckName, Checked, Checklist, Completeness, EvidenceKind, Integrity, NotProven, Outcome,
 };
 
-use proofline_proto::terminal;
+use proofline_text::terminal;
 
 /// The value shown if no connector reported coverage.
 pub(crate) const NO_COVERAGE: &str =

@@ -5,7 +5,7 @@ use std::fmt;
 use proofline_proofs::Integrity;
 
 use crate::report::Report;
-use proofline_proto::terminal::escape;
+use proofline_text::terminal::escape;
 
 /// The report on one file.
 #[derive(Clone, Debug, PartialEq, Eq)]

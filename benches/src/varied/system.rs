@@ -11,7 +11,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use proofline_apply_bench::{BATCH_EVENTS, batch};
 use proofline_client::{Client, VolatileLane};
 use proofline_cluster::{Binaries, Tls};
-use proofline_proto::{clock, v1};
+use proofline_proto::v1;
+use proofline_util::clock;
 use prost::Message as _;
 use tokio::sync::watch;
 

@@ -4,7 +4,7 @@ use std::{env, fs::Permissions, os::unix::fs::PermissionsExt as _, path::Path};
 
 use anyhow::{Context as _, Result};
 use proofline_backup::{Address, ArchiveAddress, Manifests, continuation_warning};
-use proofline_client::{Backup, BackupError, TileArchive};
+use proofline_backup_engine::{Backup, BackupError, TileArchive};
 use tempfile::TempDir;
 
 use crate::progress;
@@ -12,10 +12,7 @@ use crate::progress;
 /// Refers to the backup at an address. A directory must exist.
 pub(crate) fn open(address: &Path) -> Result<Backup> {
     let address = Address::parse(address)?;
-    Ok(match address.tile_directory() {
-        Some(directory) => Backup::at(directory),
-        None => Backup::in_segments(address.open()?, address.directory()),
-    })
+    Ok(Backup::new(address.open()?, address.directory()))
 }
 
 /// Warns whoever expects `AWS_PROFILE` to choose the role, as it does for Amazon's own tools.
@@ -60,8 +57,7 @@ pub(crate) fn open_archive(path: &Path) -> Result<OpenArchive> {
     let temporary =
         temporary.context("cannot unpack the backup: set TMPDIR to a writable directory")?;
     let spinner = progress::spinner("unpacking the backup");
-    let exported =
-        Backup::in_segments(objects, address.directory()).export_archive(temporary.path());
+    let exported = Backup::new(objects, address.directory()).export_archive(temporary.path());
     spinner.finish_and_clear();
 
     match exported {

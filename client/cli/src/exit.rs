@@ -2,9 +2,10 @@
 
 use std::{io, process::ExitCode};
 
+use proofline_backup_engine::TileArchiveError;
 use proofline_client::{
     AppendError, CallError, CommandError, ErrorKind, EvidenceExportError, Fault, HeldError,
-    JournalError, KeyFileError, MembershipError, Reason, Refusal, TileArchiveError,
+    JournalError, KeyFileError, MembershipError, Reason, Refusal,
 };
 use proofline_verifier::TrustError;
 use proofline_views::{self as views, error::call_error};

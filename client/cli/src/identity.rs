@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use proofline_proto::text_file::read_text;
+use proofline_text::text_file::read_text;
 use proofline_views::Connection;
 use serde::{Deserialize, Serialize};
 

@@ -28,7 +28,7 @@ mod usage;
 use std::{io, process::ExitCode};
 
 use clap::CommandFactory as _;
-use proofline_proto::clock;
+use proofline_util::clock;
 use proofline_verifier::escape;
 use proofline_views::error::in_one_line;
 use tracing_subscriber::EnvFilter;

@@ -3,7 +3,7 @@
 use std::{fs::File, io::Write as _, os::unix::fs::OpenOptionsExt as _, path::Path};
 
 use anyhow::{Context as _, Result, bail};
-use proofline_proto::durable;
+use proofline_util::durable;
 use serde_json::{Value, json};
 
 /// Schema of a line.

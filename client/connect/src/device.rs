@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, env, fs, io, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
-use proofline_proto::{clock, device::Guard};
+use proofline_util::{clock, device::Guard};
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

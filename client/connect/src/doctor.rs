@@ -13,7 +13,7 @@ mod switches;
 
 use std::env;
 
-use proofline_proto::device::Guard;
+use proofline_util::device::Guard;
 
 use self::{layers::Layers, sources::Environment};
 use crate::{

@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use proofline_proto::durable::{AtomicFile, IfExists, Readers};
+use proofline_util::durable::{AtomicFile, IfExists, Readers};
 use similar::TextDiff;
 
 /// The text of a file before and after. `None` means that there is no file.

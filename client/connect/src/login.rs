@@ -12,7 +12,8 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use proofline_oidc::{Claims, DeviceClient, GrantError, JobClient, Provider, Tokens};
-use proofline_proto::{clock, terminal::escape};
+use proofline_text::terminal::escape;
+use proofline_util::clock;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 

@@ -17,7 +17,7 @@ use proofline_connect::command::{
     login::{self, LoginArguments},
     settings::{self, SettingsArguments},
 };
-use proofline_proto::terminal::escape;
+use proofline_text::terminal::escape;
 
 #[derive(Debug, Parser)]
 #[command(

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use clap::Args;
 use proofline_http::{Destination, Roots};
 use proofline_oidc::EXPIRED;
-use proofline_proto::text_file::read_text;
+use proofline_text::text_file::read_text;
 use reqwest::{
     Method, RequestBuilder, StatusCode,
     header::{self, HeaderMap},

@@ -3,7 +3,7 @@
 use std::{io, process::Stdio};
 
 use anyhow::{Context as _, Result, bail};
-use proofline_proto::shell::quote;
+use proofline_text::shell::quote;
 use tokio::process::{Child, Command};
 
 /// Without it, PowerShell takes a quoted program for a string.

@@ -15,7 +15,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use proofline_proto::clock;
+use proofline_util::clock;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 

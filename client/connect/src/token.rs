@@ -21,7 +21,7 @@ impl Token {
     /// # Errors
     /// The file cannot be read, or does not hold one word.
     pub fn read(file: &Path) -> Result<Self> {
-        let text = proofline_proto::text_file::read_text(file)
+        let text = proofline_text::text_file::read_text(file)
             .with_context(|| format!("cannot read the token in {}", file.display()))?;
         let text = text.trim();
         ensure!(

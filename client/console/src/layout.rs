@@ -88,7 +88,7 @@ fn document(title: &str, body: Markup) -> Markup {
 
 /// The page of a personal console for a browser without a session.
 pub(crate) fn closed(port: u16) -> Markup {
-    let port = if port == proofline_proto::console::PORT {
+    let port = if port == proofline_util::console::PORT {
         String::new()
     } else {
         port.to_string()

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use proofline_proto::shell::quote_printable;
+use proofline_text::shell::quote_printable;
 
 use crate::params::QueryParams;
 

@@ -8,10 +8,8 @@ use std::{sync::Mutex, time::Duration};
 use anyhow::{Context as _, Result, bail, ensure};
 use maud::{Markup, html};
 use proofline_client::{Signatory, is_locked, read_key_with, sign_command};
-use proofline_proto::{
-    clock,
-    v1::{self, command::Action},
-};
+use proofline_proto::v1::{self, command::Action};
+use proofline_util::clock;
 use proofline_verifier::{command_authority, decode_canonical};
 use proofline_views::{
     Listing, approval,

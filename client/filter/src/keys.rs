@@ -7,10 +7,8 @@ use std::{
 };
 
 use proofline_privacy::PseudonymKey;
-use proofline_proto::{
-    durable::{IfExists, write_secret_file},
-    text_file::read_text,
-};
+use proofline_text::text_file::read_text;
+use proofline_util::durable::{IfExists, write_secret_file};
 use serde::Deserialize;
 use thiserror::Error;
 

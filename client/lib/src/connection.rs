@@ -22,7 +22,7 @@ pub use fault::Fault;
 pub use followed_policy::FollowedPolicy;
 pub use known_logs::KnownLogs;
 pub use profile::{EndedLog, Endpoint, Profile, ProfileError, TlsFiles};
-pub use proofline_proto::host::is_this_machine as bypasses_web_proxy;
+pub use proofline_util::host::is_this_machine as bypasses_web_proxy;
 pub use refusal::Refusal;
 pub use renewal::{PublishedCertificates, RenewedCertificate};
 pub use retry::{CallError, RetryPolicy};

@@ -9,14 +9,8 @@ use tonic::Code;
 use crate::{
     admin::{command::CommandError, membership::MembershipError},
     audit::{
-        backup::{BackupError, BackupUpdateError},
-        checkpoint_store::HeldError,
-        evidence_file::EvidenceExportError,
-        lineage::LineageError,
-        node_policy::PolicyDerivationError,
-        proof_export::ExportError,
-        tile_archive::TileArchiveError,
-        verified_entry::ProofError,
+        checkpoint_store::HeldError, evidence_file::EvidenceExportError, lineage::LineageError,
+        node_policy::PolicyDerivationError, proof_export::ExportError, verified_entry::ProofError,
     },
     connection::{fault::Fault, retry::CallError},
     ingest::{
@@ -41,7 +35,8 @@ pub enum ErrorKind {
 }
 
 impl ErrorKind {
-    fn of(outcome: Outcome) -> Self {
+    /// Classifies why a proof was refused.
+    pub fn from_outcome(outcome: Outcome) -> Self {
         match outcome {
             Outcome::Failed => Self::ProvenWrong,
             Outcome::NotChecked | Outcome::Passed => Self::Undecided,
@@ -123,44 +118,6 @@ impl OperationError for AppendError {
     }
 }
 
-impl OperationError for BackupUpdateError {
-    fn kind(&self) -> ErrorKind {
-        match self {
-            Self::Backup(error) => error.kind(),
-            Self::Untrusted { source, .. } => ErrorKind::of(source.outcome()),
-            Self::Unrepaired { source, .. } if source.kind() == ErrorKind::ProvenWrong => {
-                ErrorKind::ProvenWrong
-            }
-            Self::UnknownEnd(_)
-            | Self::ShortLog(_)
-            | Self::LaterLog { .. }
-            | Self::Unreadable { .. }
-            | Self::Unrepaired { .. } => ErrorKind::Failed,
-        }
-    }
-
-    fn call(&self) -> Option<&CallError> {
-        if let Self::Backup(error) = self {
-            error.call()
-        } else {
-            None
-        }
-    }
-}
-
-impl OperationError for BackupError {
-    fn kind(&self) -> ErrorKind {
-        match self {
-            Self::Call(call) => call.kind(),
-            Self::Archive(error) => error.kind(),
-            Self::File { .. } => ErrorKind::Failed,
-            Self::Wrong { .. } => ErrorKind::ProvenWrong,
-        }
-    }
-
-    call_of_variant!();
-}
-
 impl OperationError for CommandError {
     fn kind(&self) -> ErrorKind {
         match self {
@@ -222,7 +179,7 @@ impl OperationError for HeldError {
             | Self::Lost { .. }
             | Self::Superseded { .. }
             | Self::Undecided { .. }
-            | Self::Proof(_) => ErrorKind::of(self.outcome()),
+            | Self::Proof(_) => ErrorKind::from_outcome(self.outcome()),
         }
     }
 
@@ -234,8 +191,8 @@ impl OperationError for LineageError {
         match self {
             Self::Call(call) => call.kind(),
             Self::Broken { .. } => ErrorKind::Failed,
-            Self::Untrusted(error) => ErrorKind::of(error.outcome()),
-            Self::Refused(error) => ErrorKind::of(error.outcome()),
+            Self::Untrusted(error) => ErrorKind::from_outcome(error.outcome()),
+            Self::Refused(error) => ErrorKind::from_outcome(error.outcome()),
         }
     }
 
@@ -285,7 +242,7 @@ impl OperationError for PayloadError {
 impl OperationError for ProofError {
     fn kind(&self) -> ErrorKind {
         self.call()
-            .map_or_else(|| ErrorKind::of(self.outcome()), CallError::kind)
+            .map_or_else(|| ErrorKind::from_outcome(self.outcome()), CallError::kind)
     }
 
     call_of_variant!();
@@ -314,25 +271,7 @@ impl OperationError for ProposeError {
 impl OperationError for PolicyDerivationError {
     fn kind(&self) -> ErrorKind {
         self.call()
-            .map_or_else(|| ErrorKind::of(self.outcome()), CallError::kind)
-    }
-
-    call_of_variant!();
-}
-
-impl OperationError for TileArchiveError {
-    fn kind(&self) -> ErrorKind {
-        match self {
-            Self::Call(call) => call.kind(),
-            Self::Differs { .. } | Self::OtherRoot { .. } => ErrorKind::ProvenWrong,
-            Self::Missing { .. } => ErrorKind::Undecided,
-            Self::File { source, .. } if is_later_release(source) => ErrorKind::Undecided,
-            Self::File { .. }
-            | Self::InUse { .. }
-            | Self::OtherLog { .. }
-            | Self::Newer { .. }
-            | Self::TooLong { .. } => ErrorKind::Failed,
-        }
+            .map_or_else(|| ErrorKind::from_outcome(self.outcome()), CallError::kind)
     }
 
     call_of_variant!();

@@ -1,4 +1,1 @@
 //! Atomic writes, file locks and zip files.
-
-pub(crate) mod lock;
-pub(crate) mod zip;

@@ -36,7 +36,7 @@ pub use lane::{
 pub use lane_events::{LaneCursor, LaneEventReader};
 pub use payload::{
     ContentItem, PAYLOAD_BATCH_BYTES_MAX, PAYLOAD_BATCH_MAX, PayloadError, PayloadRead,
-    PayloadReader, PayloadState, PayloadUpload, commit_to,
+    PayloadReader, PayloadState, PayloadUpload, commit_to, refusal_of,
 };
 pub use proofline_filter::{ExceededLimit, exceeded_limit, truncate_event};
 pub use proposal::{ArgumentStorage, Proposal, ProposalDecision, ProposalResult, ProposeError};

@@ -51,14 +51,12 @@ pub mod privacy;
 pub mod tokens;
 
 #[doc(inline)]
-pub use proofline_proto::{
-    Reason,
-    text_file::{read_text, read_text_from},
-};
+pub use proofline_proto::Reason;
+pub use proofline_text::text_file::{read_text, read_text_from};
 
 pub use error_kind::{ErrorKind, OperationError, is_later_release};
 #[doc(inline)]
-pub use proofline_proto::durable::{IfExists, write_file};
+pub use proofline_util::durable::{IfExists, write_file};
 
 // Every item is also available at the root.
 pub use self::{admin::*, audit::*, connection::*, ingest::*, privacy::*, tokens::*};

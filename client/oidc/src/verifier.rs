@@ -6,7 +6,7 @@ mod signature;
 use std::{path::Path, sync::Arc};
 
 use anyhow::Result;
-use proofline_proto::clock;
+use proofline_util::clock;
 use thiserror::Error;
 
 use self::{keys::JwksCache, signature::SignedToken};

@@ -6,6 +6,19 @@
 //!
 //! Requests are idempotent for `ids_kept_s`, through any relay: a retry under the same id gets the same
 //! response, unless an approval, a sign-in, a containment or the end of the call has changed that.
+//!
+//! A request can have three copies: in memory while it is open, in the relay's store, and in the ledger.
+//! The first row that applies decides:
+//!
+//! | the request | which copy wins | where |
+//! |---|---|---|
+//! | has an id that this relay knows for another call | the relay's: the request is refused | `earlier_attempt` |
+//! | was allowed, and the ledger has stopped it since | the ledger's: the permission is not repeated | `repeats` |
+//! | was allowed, and its call has ended | the ledger's: it is refused, or is a new call if ids may be reused | `repeats` |
+//! | is open in memory | that one: concurrent attempts share its verdict | `open_requests` |
+//! | is held in the store | the store's, which is opened again | `open_requests` |
+//! | has a final response in the store | the store's, unless it asked for a sign-in | `open_requests` |
+//! | is unknown here | the ledger's: it is proposed, and the commit recognizes a repeat | `verdicts`, `logged` |
 
 mod action_retry;
 mod approvals;
@@ -39,6 +52,7 @@ use self::{
     logged::{LoggedCalls, logged_fingerprint},
     open_requests::{OpenRequests, RequestLookup},
     pending::PendingRequest,
+    repeats::IdReuse,
     verdicts::{Attempt, VerdictResolver},
 };
 pub(crate) use self::{
@@ -162,13 +176,13 @@ impl Authorizer {
 
         // A retry gets the first answer, even if the tool map has changed since.
         let earlier = self.earlier_attempt(&request, &call, &mut intent).await?;
+        let reuse = if request.body.via == VIA_HOOK {
+            IdReuse::Allowed
+        } else {
+            IdReuse::Forbidden
+        };
         let earlier = self
-            .recheck(
-                &request.key,
-                earlier,
-                request.body.via == VIA_HOOK,
-                request.deadline,
-            )
+            .recheck(&request.key, earlier, reuse, request.deadline)
             .await?;
         let recipient = request.body.token_recipient;
         let token_requested = self.request_token(&call, &mut intent, recipient);
@@ -224,8 +238,8 @@ impl Authorizer {
             .recheck(
                 &key,
                 self.requests.find(&key)?,
-                false,
-                self.logged.deadline(false),
+                IdReuse::Forbidden,
+                self.logged.deadline(),
             )
             .await?;
         if matches!(found, RequestLookup::NotFound) {
@@ -339,8 +353,8 @@ impl Authorizer {
     }
 }
 
-/// Repeats an attempt whose memory was stale: the relay may first learn that its session has a past,
-/// and then that the past was not local. One with stale maps is repeated until its deadline.
+/// Retries twice on stale memory: to load the session, and to learn that another relay wrote to it.
+/// Retries on stale maps until the attempt's deadline.
 async fn until_current<T, F: Future<Output = Result<T, ApiError>>>(
     mut attempt: impl FnMut() -> F,
 ) -> Result<T, ApiError> {

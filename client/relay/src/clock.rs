@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proofline_proto::clock;
+use proofline_util::clock;
 use tokio::time::Instant;
 
 pub(crate) fn now_s() -> u64 {

@@ -8,7 +8,6 @@ use std::{
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-use proofline_backup as _;
 use proofline_daemon::{log, panic};
 use proofline_relay::{
     Config, HookArguments, McpArguments, SetupArguments, check, hook, mcp, recover, run, setup,

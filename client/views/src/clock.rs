@@ -1,8 +1,8 @@
 //! The local clock, in the log's unit.
 
 use jiff::{Span, Timestamp, civil::DateTime, tz::TimeZone};
-pub use proofline_proto::clock::now_unix_ns as now_ns;
 pub use proofline_proto::units::{HOUR_NS, SECOND_NS};
+pub use proofline_util::clock::now_unix_ns as now_ns;
 
 /// Parses a time after the Unix epoch into nanoseconds: RFC 3339, a date or a time without a zone,
 /// `now`, `today`, `yesterday`, or how long ago it was, such as `24h` or `7d`. A day begins at

@@ -19,7 +19,8 @@ use proofline_client::{
     CallError, Client, Comparison, FollowedPolicy, HeldCheckpoints, HeldError, Profile,
     RetryPolicy, SlowCall, TenantKeys, connection::RpcRequest,
 };
-use proofline_proto::{clock, logs, v1};
+use proofline_proto::{logs, v1};
+use proofline_util::clock;
 use proofline_verifier::{Checkpoint, EndedLog, Policy, VerifiedCheckpoint, escape};
 
 use self::last_node::LastNodeCache;

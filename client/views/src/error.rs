@@ -1,10 +1,10 @@
 //! Classifies the error of a read or a command, for exit codes and for the console's error notes.
 
+use proofline_backup_engine::{BackupError, BackupUpdateError, TileArchiveError};
 use proofline_client::{
-    AppendError, BackupError, BackupUpdateError, CallError, CommandError, ErrorKind,
-    EvidenceExportError, ExportError, HeldError, LineageError, MembershipError, OperationError,
-    PayloadError, PolicyDerivationError, PrivacyError, ProfileError, ProofError, ProposeError,
-    TileArchiveError,
+    AppendError, CallError, CommandError, ErrorKind, EvidenceExportError, ExportError, HeldError,
+    LineageError, MembershipError, OperationError, PayloadError, PolicyDerivationError,
+    PrivacyError, ProfileError, ProofError, ProposeError,
 };
 use proofline_ledger::Divergence;
 use proofline_proto::Reason;

@@ -1,6 +1,7 @@
 //! Compliance reviews, computed from entries that are verified and proven complete.
 
 mod access;
+pub mod analysis;
 mod coverage;
 mod devices;
 mod grants;
@@ -16,8 +17,8 @@ use proofline_verifier::model::{
 use std::fmt;
 
 use anyhow::{Context as _, Result, ensure};
-use proofline_client::{ChainLink, Explanation, LinkName, explain};
 use proofline_proto::v1::{self, Dimension};
+use proofline_verifier::{ChainLink, Explanation, LinkName, explain};
 use proofline_verifier::{EntryIndex, LogEntry, model};
 use schemars::JsonSchema;
 use serde::Serialize;

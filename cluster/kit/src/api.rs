@@ -6,13 +6,13 @@ use ed25519_dalek::SigningKey;
 use proofline_client::{Client, Profile, RetryPolicy, Signatory, generate_key, read_key};
 use proofline_cluster::{ORIGIN, Plan, PlannedNode, TENANT, Tls, http, spiffe};
 use proofline_proto::{
-    clock,
     logs::note_size,
     v1::{
         self, audit_client::AuditClient, command::Action, control_client::ControlClient,
         ingest_client::IngestClient, payloads_client::PayloadsClient,
     },
 };
+use proofline_util::clock;
 use prost::Message as _;
 use tonic::{
     Status,

@@ -3,10 +3,8 @@
 use std::{fs, path::PathBuf};
 
 use proofline_cluster::TENANT;
-use proofline_proto::{
-    clock,
-    v1::{self, command::Action, event::Body},
-};
+use proofline_proto::v1::{self, command::Action, event::Body};
+use proofline_util::clock;
 use prost::Message as _;
 use serde_json::{Value, json};
 

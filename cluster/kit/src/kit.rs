@@ -10,10 +10,10 @@ use proofline_node::{
     server::{self, InitMode},
 };
 use proofline_proto::{
-    clock::TestClock,
     test_limits::{SmallLimits, enter_small_limits},
     v1,
 };
+use proofline_util::clock::TestClock;
 use tempfile::TempDir;
 
 use crate::{

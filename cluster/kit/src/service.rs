@@ -3,7 +3,7 @@
 use std::thread::{self, JoinHandle};
 
 use anyhow::Result;
-use proofline_proto::clock;
+use proofline_util::clock;
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
 

@@ -3,10 +3,8 @@
 
 use anyhow::{Context as _, Result};
 use proofline_cluster::TENANT;
-use proofline_proto::{
-    clock,
-    v1::{self, IncidentStage, command::Action},
-};
+use proofline_proto::v1::{self, IncidentStage, command::Action};
+use proofline_util::clock;
 use proofline_verifier::rfc3339_of_nanoseconds;
 
 use super::{

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::{lock_key, write_pem};
 use proofline_cluster::{Binaries, Plan, Port, TENANT};
-use proofline_proto::console::PORT;
+use proofline_util::console::PORT;
 
 use crate::{
     admin::{self, quoted},

@@ -2,10 +2,8 @@
 //! spawns an unregistered helper.
 
 use proofline_cluster::TENANT;
-use proofline_proto::{
-    clock,
-    v1::{self, event::Body},
-};
+use proofline_proto::v1::{self, event::Body};
+use proofline_util::clock;
 use serde_json::json;
 
 use super::gateway::{Content, Report};

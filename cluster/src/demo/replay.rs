@@ -6,11 +6,11 @@ use std::{collections::VecDeque, mem};
 use anyhow::{Context as _, Result};
 use proofline_cluster::TENANT;
 use proofline_proto::{
-    clock,
     units::SECOND_NS,
     v1::{self, Verdict, command::Action, event::Body},
 };
 use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap, Workspace};
+use proofline_util::clock;
 use proofline_verifier::EntryIndex;
 
 use super::gateway::{Content, Gateway, Report};

@@ -6,10 +6,10 @@ use anyhow::Result;
 use proofline_client::{generate_key, write_key};
 use proofline_cluster::{TENANT, spiffe};
 use proofline_proto::{
-    clock,
     units::HOUR_NS,
     v1::{self, command::Action},
 };
+use proofline_util::clock;
 use proofline_verifier::rfc3339_of_nanoseconds;
 use serde_json::json;
 

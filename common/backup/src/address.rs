@@ -51,11 +51,11 @@ impl ArchiveAddress {
             })
         };
 
+        if has(&path, "signatures")? && is_in_tiles(&path) {
+            return Ok(Self::Tiles(path.join("archive")));
+        }
         if has(&path, "manifests")? {
             return Ok(Self::Segments(Address::Directory(path)));
-        }
-        if has(&path, "signatures")? {
-            return Ok(Self::Tiles(path.join("archive")));
         }
 
         if path.ends_with("archive") && !has(&path, "checkpoint")? {
@@ -66,6 +66,22 @@ impl ArchiveAddress {
         }
         Ok(Self::Tiles(path))
     }
+}
+
+/// Returns whether a directory holds a backup in tiles that no run has converted. An interrupted
+/// conversion may leave the folder of the manifests, without one.
+pub fn is_in_tiles(directory: &Path) -> bool {
+    let files = directory
+        .join("manifests")
+        .read_dir()
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut names = files.map(|file| file.file_name());
+    ["signatures", "archive"]
+        .iter()
+        .any(|name| directory.join(name).exists())
+        && !names.any(|name| name.as_encoded_bytes().iter().all(u8::is_ascii_digit))
 }
 
 fn invalid(message: String) -> io::Error {
@@ -132,11 +148,7 @@ impl Address {
     /// tiles and not of segments.
     #[must_use]
     pub fn tile_directory(&self) -> Option<&Path> {
-        let has = |directory: &Path, name| directory.join(name).exists();
-        self.directory().filter(|directory| {
-            (has(directory, "signatures") || has(directory, "archive"))
-                && !has(directory, "manifests")
-        })
+        self.directory().filter(|it| is_in_tiles(it))
     }
 
     /// Opens the storage. A directory must exist. Nothing is sent to a bucket yet.

@@ -23,7 +23,7 @@ pub mod payloads;
 mod store;
 
 #[cfg(feature = "stores")]
-pub use self::address::{Address, ArchiveAddress};
+pub use self::address::{Address, ArchiveAddress, is_in_tiles};
 pub use self::{
     manifest::{BackedUpLog, LostEntries, Manifest, Manifests, continuation_warning},
     objects::{Objects, has_conditional_writes},

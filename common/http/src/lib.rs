@@ -15,7 +15,7 @@ use std::{
 };
 
 use hyper_util::client::proxy::matcher::Matcher;
-use proofline_proto::host;
+use proofline_util::host;
 use reqwest::{Client, ClientBuilder, Proxy, Url, redirect};
 use rustls::{ClientConfig, RootCertStore, crypto::ring};
 use thiserror::Error;

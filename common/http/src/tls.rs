@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use proofline_proto::text_file::read_lines;
+use proofline_text::text_file::read_lines;
 use rustls::{ServerConfig, crypto::ring};
 use rustls_pki_types::{
     CertificateDer, PrivateKeyDer,

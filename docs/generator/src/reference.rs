@@ -69,6 +69,7 @@ fn expand(
         ["variables"] => help.variables(),
         ["keys", root, ref files @ ..] => configuration::keys(repository, root, files),
         ["reasons", file] => errors::reasons(repository, file),
+        ["roles", file] => roles(repository.text(file)?),
         ["limits", file] => limits(repository, file),
         ["value", file, name] => source::value(
             source::constants(repository, file)?
@@ -83,6 +84,52 @@ fn expand(
         ["openapi", file] => openapi::render(repository.text(file)?),
         _ => bail!("unknown directive"),
     }
+}
+
+/// Groups the rows of the macro `rpcs!` by who may call them.
+fn roles(source: &str) -> Result<String> {
+    let services = Regex::new(r"(?ms)^    (\w+) \{$(.*?)^    \}")?;
+    let rows = Regex::new(r"(?m)(?:/// (.*)\.\n)? +(\w+): (\[.*\]|\w+), (\w+);")?;
+
+    let mut groups: Vec<[String; 3]> = Vec::new();
+    for service in services.captures_iter(source) {
+        for row in rows.captures_iter(&service[2]) {
+            let name = match row.get(1) {
+                Some(described) => described.as_str().to_owned(),
+                None => format!("`{}.{}`", &service[1], &row[2]),
+            };
+            let roles = match &row[3] {
+                "Certificate" => "none: any client certificate".to_owned(),
+                "ThatCollector" => {
+                    "the collector itself: the SPIFFE id in its registration".to_owned()
+                }
+                list => list
+                    .trim_matches(['[', ']'])
+                    .to_uppercase()
+                    .replace(", ", " or "),
+            };
+            let console = match &row[4] {
+                "Tenants" => "yes",
+                "Person" => "for a person",
+                "Content" => "for a person who may read content",
+                _ if &row[3] == "Certificate" => "yes",
+                _ => "no",
+            };
+
+            match groups
+                .iter_mut()
+                .find(|[_, a, b]| *a == roles && b == console)
+            {
+                Some([names, ..]) => *names += &format!("; {name}"),
+                None => groups.push([name, roles, console.to_owned()]),
+            }
+        }
+    }
+    anyhow::ensure!(!groups.is_empty(), "no table of procedures");
+    Ok(markdown::table(
+        ["procedure", "role of the certificate", "CONSOLE"],
+        groups,
+    ))
 }
 
 fn limits(repository: &Repository, file: &str) -> Result<String> {

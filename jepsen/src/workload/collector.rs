@@ -20,7 +20,8 @@ use crate::{
     history::{Action, Actor, Answer, Outcome, Way},
     random::Random,
 };
-use proofline_proto::{clock, v1};
+use proofline_proto::v1;
+use proofline_util::clock;
 
 /// Attempts of earlier batches that may still be in flight.
 const STRAGGLERS_MAX: usize = 12;

@@ -180,7 +180,7 @@ fn event(number: u64, commitment: v1::Commitment) -> v1::Event {
     v1::Event {
         event_id: [*b"payloads", number.to_be_bytes()].concat(),
         tenant_id: TENANT.to_owned(),
-        observed_unix_ns: proofline_proto::clock::now_unix_ns(),
+        observed_unix_ns: proofline_util::clock::now_unix_ns(),
         vantage: v1::Vantage::GatewayObserved.into(),
         session: Some(v1::SessionRef {
             session_id: format!("upload-{number}"),

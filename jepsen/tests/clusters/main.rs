@@ -10,9 +10,13 @@
 mod airline;
 mod airline_lineage;
 mod airline_rules;
-mod evil;
+mod faults;
 mod gateway;
-mod log_changes;
-mod planted;
 mod planting;
 mod recorded;
+
+pub(crate) use faults::planted;
+
+pub(crate) use faults::log_changes;
+
+pub(crate) use faults::evil;

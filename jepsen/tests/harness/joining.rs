@@ -18,24 +18,35 @@ fn documented_join_commands_work() {
         "{first_event} commands up to the first event"
     );
     machines.status_with("3 registrars, 3 responders");
+}
 
-    // What the keeper of the roots renews, a node takes without a restart.
+#[test]
+#[ignore = "needs root"]
+fn node_takes_a_renewed_certificate_without_a_restart() {
+    let _alone = alone();
+    let mut machines = Machines::new();
+    machines.found();
+
     let certificate = machines.keys("node-1").join("node-1.tls.pem");
     let before = fs::read_to_string(&certificate).unwrap();
     machines.run("alice", "proofline ca renew --ending-within 100");
     wait_for("the renewed certificate", || {
         fs::read_to_string(&certificate).unwrap() != before
     });
+}
 
-    // An admission that cannot finish changes nothing.
+#[test]
+#[ignore = "needs root"]
+fn refused_admission_changes_nothing() {
+    let _alone = alone();
+    let mut machines = Machines::new();
+    machines.found();
+
     machines.run("node-5", "proofline access join node");
     let state = |machines: &mut Machines| {
         (
             fs::read(machines.file("node-5.request")).unwrap(),
-            // A certificate that was just renewed has its 90 days for less than a second.
-            machines
-                .run("alice", "proofline ca list")
-                .replace("90 days", "89 days"),
+            machines.run("alice", "proofline ca list"),
             machines.run("alice", "proofline access list"),
         )
     };
@@ -52,6 +63,14 @@ fn documented_join_commands_work() {
         assert!(code == 1 && said.contains(reason), "{said}");
     }
     assert_eq!(state(&mut machines), before);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn replaced_node_is_renewed_no_more() {
+    let _alone = alone();
+    let mut machines = Machines::new();
+    machines.found();
 
     machines.replace_node(3, "node-4", "bob");
     let renewal = machines.run("alice", "proofline ca renew --ending-within 100 --days 91");

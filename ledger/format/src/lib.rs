@@ -2,15 +2,20 @@
 //! without the rest of the ledger.
 
 mod bundle;
+mod event;
 mod glob;
 pub mod limits;
 
 pub use bundle::{
     BundleFile, MalformedBundle, NO_TOOL_MAPS, pack_bundle, tool_maps_digest, unpack_bundle,
 };
+pub use event::{LOSS_REPORT, misformed, requirements};
 pub use glob::matches_glob;
 
 use crate::limits::{EVENT_LIST_MAX, ID_BYTES_MAX};
+
+/// Begins the error type of a command that ran and did not succeed, as in `exit_code_2`.
+pub const EXIT_CODE: &str = "exit_code_";
 
 /// Returns whether a string is a valid identifier: non-empty, within the length limit, without
 /// control characters.

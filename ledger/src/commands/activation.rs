@@ -1,5 +1,6 @@
 //! Activation of rule sets and apply versions. Each takes effect at the entry after its command.
 
+use crate::state::Tx;
 use proofline_format::tool_maps_digest;
 use proofline_proto::{feature::Feature, logs, v1};
 
@@ -21,13 +22,13 @@ use crate::storage::row::{self, RuleSetRow};
 use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     [2 Registrar from 1] ActivateRules(request) of NoTenant, changes NoSigner =>
-        activate(ledger, writes, request, context.index);
+        activate(tx, request, context.index);
     [1 Registrar from 3] StageRules(request) of NoTenant, changes NoSigner =>
         check_part(request);
     [2 Registrar from 1] RaiseApplyVersion(request) of NoTenant, changes NoSigner =>
-        raise_version(ledger, writes, request, context.index);
+        raise_version(tx, request, context.index);
 }
 
 /// Loads the active rule set, and the digest of the tool maps that were activated with it.
@@ -119,8 +120,7 @@ fn assemble(
 
 /// Activates a rule set. The command becomes entry `index`.
 fn activate(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     request: &v1::ActivateRules,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -136,12 +136,13 @@ fn activate(
     let bundle = request
         .bundle
         .as_ref()
-        .map(|bundle| assemble(ledger, writes, bundle))
+        .map(|bundle| assemble(tx.ledger, tx.writes, bundle))
         .transpose()?;
     let text = rules_text(&request.rules, bundle.as_ref())?;
 
-    let rules = RuleSet::parse_under(&text, ledger.log.version).map_err(|it| bad_rules(&it))?;
-    if Feature::TenantExceptions.is_in(ledger.log.version) && rules.rules().any(Rule::is_exception)
+    let rules = RuleSet::parse_under(&text, tx.ledger.log.version).map_err(|it| bad_rules(&it))?;
+    if Feature::TenantExceptions.is_in(tx.ledger.log.version)
+        && rules.rules().any(Rule::is_exception)
     {
         return Err(Refusal::Malformed(
             "all tenants can read these rules, so each tenant's exceptions need a command of their own",
@@ -151,7 +152,7 @@ fn activate(
     if rules.rules().any(|rule| rule.with_identities) {
         versions::check_in_force(
             Feature::ContainmentWithIdentities.version(),
-            ledger.log.version,
+            tx.ledger.log.version,
         )?;
     }
     if !request.denies_everything && rules.denies_everything() {
@@ -159,7 +160,7 @@ fn activate(
     }
 
     let rules = rules
-        .adding(&exceptions::in_force(writes)?)
+        .adding(&exceptions::in_force(tx.writes)?)
         .map_err(|it| bad_rules(&it))?;
 
     let row = RuleSetRow {
@@ -167,29 +168,28 @@ fn activate(
         bundle,
         digest: rules.digest().0.to_vec(),
         simulation_digest: request.simulation_digest.clone(),
-        activated_unix_ns: ledger.log.now().0,
+        activated_unix_ns: tx.ledger.log.now().0,
     };
-    writes.put(Table::RuleSets, key::entry(index), &row);
-    ledger.rules = Some(rules);
-    ledger.tool_maps = row.bundle.as_ref().map(tool_maps_digest).map(Hash);
+    tx.writes.put(Table::RuleSets, key::entry(index), &row);
+    tx.ledger.rules = Some(rules);
+    tx.ledger.tool_maps = row.bundle.as_ref().map(tool_maps_digest).map(Hash);
     Ok(())
 }
 
 /// Raises the apply version, effective from the next entry.
 fn raise_version(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     request: &v1::RaiseApplyVersion,
     index: EntryIndex,
 ) -> Result<(), Refusal> {
-    versions::check_raise(request, ledger.log.version)?;
+    versions::check_raise(request, tx.ledger.log.version)?;
 
-    if !Feature::EntryKinds.is_in(ledger.log.version) && Feature::EntryKinds.is_in(request.to) {
-        erasure::note_upgrade(writes, index);
+    if !Feature::EntryKinds.is_in(tx.ledger.log.version) && Feature::EntryKinds.is_in(request.to) {
+        erasure::note_upgrade(tx.writes, index);
     }
-    if !Feature::Relations.is_in(ledger.log.version) && Feature::Relations.is_in(request.to) {
-        link_keys::note_upgrade(writes, index);
+    if !Feature::Relations.is_in(tx.ledger.log.version) && Feature::Relations.is_in(request.to) {
+        link_keys::note_upgrade(tx.writes, index);
     }
-    ledger.log.version = request.to;
+    tx.ledger.log.version = request.to;
     Ok(())
 }

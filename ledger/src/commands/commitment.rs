@@ -2,6 +2,7 @@
 //!
 //! It is only a claim. Each node verifies it independently before cosigning a tree that covers it.
 
+use crate::state::Tx;
 use proofline_proto::feature::Feature;
 use proofline_proto::v1::entry_core::Body;
 use prost::Message;
@@ -11,56 +12,54 @@ use crate::index::link_keys;
 use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
 use crate::prepare::PreparedCommitment;
-use crate::state::Ledger;
 use crate::state::blocked_calls;
 use crate::state::idle_sessions;
 use crate::state::log::{EntryDraft, Log};
 use crate::storage::key;
 use crate::storage::store::Table;
-use crate::storage::writes::WriteSet;
 
 /// Records a commitment that covers existing entries and advances past the previous one. If the log
 /// is ending, its last entry follows.
 pub(crate) fn commit(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     prepared: &PreparedCommitment,
 ) -> Result<EntryIndex, ApplyError> {
     let mut commitment = prepared.commitment.clone();
-    let committed = ledger.log.committed;
-    if commitment.size <= committed || commitment.size > ledger.log.size().0 {
+    let committed = tx.ledger.log.committed;
+    if commitment.size <= committed || commitment.size > tx.ledger.log.size().0 {
         return Err(Refusal::CommitmentOutOfPlace {
             size: commitment.size,
             committed,
-            tree_size: ledger.log.size(),
+            tree_size: tx.ledger.log.size(),
         }
         .into());
     }
 
-    ledger.log.committed = commitment.size;
-    commitment.clock_unix_ns = end_misdated_stretch(&mut ledger.log, commitment.clock_unix_ns);
+    tx.ledger.log.committed = commitment.size;
+    commitment.clock_unix_ns = end_misdated_stretch(&mut tx.ledger.log, commitment.clock_unix_ns);
     commitment.links_from = Feature::Relations
-        .is_in(ledger.log.version)
-        .then(|| link_keys::links_from(writes))
+        .is_in(tx.ledger.log.version)
+        .then(|| link_keys::links_from(tx.writes))
         .transpose()?;
-    if ledger.log.end.is_none() {
-        idle_sessions::advance(writes)?;
-        blocked_calls::expire(writes, ledger.log.now())?;
+    if tx.ledger.log.end.is_none() {
+        idle_sessions::advance(tx.writes)?;
+        blocked_calls::expire(tx.writes, tx.ledger.log.now())?;
     }
 
-    writes.put_bytes(
+    tx.writes.put_bytes(
         Table::StateCommitments,
-        key::entry(ledger.log.next()),
+        key::entry(tx.ledger.log.next()),
         commitment.encode_to_vec(),
     );
-    let index = ledger
+    let index = tx
+        .ledger
         .log
-        .append(writes, EntryDraft::of(Body::StateCommitment(commitment)));
+        .append(tx.writes, EntryDraft::of(Body::StateCommitment(commitment)));
 
-    if let Some(end) = ledger.log.end.clone() {
-        ledger
+    if let Some(end) = tx.ledger.log.end.clone() {
+        tx.ledger
             .log
-            .append(writes, EntryDraft::of(Body::LogEnded(end)));
+            .append(tx.writes, EntryDraft::of(Body::LogEnded(end)));
     }
     Ok(index)
 }

@@ -10,6 +10,7 @@ mod ancestors;
 mod cover;
 mod hand_offs;
 
+use crate::state::Tx;
 use std::collections::BTreeMap;
 
 use proofline_proto::{feature::Feature, v1};
@@ -31,7 +32,6 @@ use crate::limits::{
 use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
 use crate::model::target::{check, is_person, is_short, shown, target, target_key, tokens};
-use crate::state::Ledger;
 use crate::state::log::{EntryDraft, InSession};
 use crate::state::session::SessionClaim;
 use crate::storage::key;
@@ -41,13 +41,13 @@ use crate::storage::sets::{self, AccessScope, Set};
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     [1 Responder from 1, 4 if is_person(request.target.as_ref()), 2 if request.with_identities]
     Contain(request) of Owner::of_target(request.target.as_ref()), changes NoSigner =>
-        contain(ledger, writes, request, context.index);
+        contain(tx, request, context.index);
     [2 Responder from 1]
     Release(request) of OfContainment(request.containment_id), changes NoSigner =>
-        release(ledger, writes, request, context.index);
+        release(tx, request, context.index);
 }
 
 /// Maximum targets per entry; more are split over several entries.
@@ -70,12 +70,11 @@ pub(crate) fn note_covered(writes: &mut WriteSet<'_>, cover: &Coverage, index: E
 /// Indexes the next entry, a rejection for a sealed session, under the session and under the
 /// containments that cover it.
 pub(crate) fn note_rejected(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     tenant: &str,
     session: &str,
 ) -> Result<(), StoreFault> {
-    let index = ledger.log.next();
+    let index = tx.ledger.log.next();
     let owner = lists::session(tenant, session);
     ListPosition {
         list: ListKind::Rejected,
@@ -83,7 +82,7 @@ pub(crate) fn note_rejected(
         state: ListState::Open,
         number: index.0,
     }
-    .enter(writes, &[]);
+    .enter(tx.writes, &[]);
 
     // The log keeps nothing else of the event, so a replay gets the same result.
     let session = Some(v1::SessionRef {
@@ -95,8 +94,8 @@ pub(crate) fn note_rejected(
         session,
         ..Default::default()
     };
-    let cover = cover(ledger, writes, &named, "")?;
-    note_covered(writes, &cover, index);
+    let cover = cover(tx.ledger, tx.writes, &named, "")?;
+    note_covered(tx.writes, &cover, index);
     Ok(())
 }
 
@@ -106,8 +105,7 @@ pub(crate) fn note_rejected(
 /// An agent could name any credential, so a self-reported one can only get its own session stopped,
 /// from apply version 3 on.
 pub(crate) fn note(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     event: &v1::Event,
     agent: &str,
     cover: &Coverage,
@@ -116,7 +114,7 @@ pub(crate) fn note(
     let Some(claim) = SessionClaim::of(event) else {
         return Ok(());
     };
-    if is_self_reported && !Feature::SelfReportedCredentials.is_in(ledger.log.version) {
+    if is_self_reported && !Feature::SelfReportedCredentials.is_in(tx.ledger.log.version) {
         return Ok(());
     }
 
@@ -125,39 +123,42 @@ pub(crate) fn note(
         return Ok(());
     }
 
-    if Feature::EffectiveIdentities.is_in(ledger.log.version)
-        && let Some(session) = ledger
+    if Feature::EffectiveIdentities.is_in(tx.ledger.log.version)
+        && let Some(session) = tx
+            .ledger
             .sessions
-            .find(writes, &key::scoped(claim.tenant, claim.id))?
+            .find(tx.writes, &key::scoped(claim.tenant, claim.id))?
     {
-        session.make_room(writes, event, &shown, |writes, kind, id| {
+        session.make_room(tx.writes, event, &shown, |writes, kind, id| {
             Ok(!cases(writes, &target(kind, claim.tenant, id))?.is_empty())
         })?;
     }
 
     if is_self_reported {
-        if let Some(session) = ledger
+        if let Some(session) = tx
+            .ledger
             .sessions
-            .find(writes, &key::scoped(claim.tenant, claim.id))?
+            .find(tx.writes, &key::scoped(claim.tenant, claim.id))?
         {
             shown
                 .iter()
                 .filter(|(kind, _)| *kind == TargetKind::Credential)
-                .for_each(|(_, id)| session.note_reported_use(writes, id));
+                .for_each(|(_, id)| session.note_reported_use(tx.writes, id));
         }
         return Ok(());
     }
 
-    if let Some(session) = ledger
+    if let Some(session) = tx
+        .ledger
         .sessions
-        .find(writes, &key::scoped(claim.tenant, claim.id))?
+        .find(tx.writes, &key::scoped(claim.tenant, claim.id))?
     {
-        let new = session.note_uses(writes, &shown, tokens(event, ledger.log.version));
-        if Feature::SessionsByIdentity.is_in(ledger.log.version) {
-            let member = writes.member(claim.id);
+        let new = session.note_uses(tx.writes, &shown, tokens(event, tx.ledger.log.version));
+        if Feature::SessionsByIdentity.is_in(tx.ledger.log.version) {
+            let member = tx.writes.member(claim.id);
             for (kind, id) in new {
                 sets::touch(
-                    writes,
+                    tx.writes,
                     Set::IdentitySessions,
                     &target_key(&target(*kind, claim.tenant, id)),
                     member,
@@ -168,21 +169,20 @@ pub(crate) fn note(
     }
 
     for case in &cover.of_sessions {
-        extend(ledger, writes, *case, event, &shown)?;
+        extend(tx, *case, event, &shown)?;
     }
     Ok(())
 }
 
 /// Executes a responder's command, which becomes entry `cause`.
 fn contain(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     request: &v1::Contain,
     cause: EntryIndex,
 ) -> Result<(), ApplyError> {
     let requested = check(request)?;
-    let held_by = cases(writes, requested)?;
-    if let Some(containment) = same_case(writes, &held_by, request, requested)? {
+    let held_by = cases(tx.writes, requested)?;
+    if let Some(containment) = same_case(tx.writes, &held_by, request, requested)? {
         return Err(Refusal::AlreadyContained { containment }.into());
     }
     if held_by.len() >= CONTAINMENT_CASES_MAX {
@@ -194,15 +194,14 @@ fn contain(
         .into());
     }
 
-    begin(ledger, writes, request, requested, cause)?;
+    begin(tx, request, requested, cause)?;
     Ok(())
 }
 
 /// Executes a rule's containment for the event that becomes entry `cause`, and returns the
 /// containment now in effect.
 pub(crate) fn by_rule(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     request: &v1::Contain,
     cause: EntryIndex,
 ) -> Result<u64, StoreFault> {
@@ -210,14 +209,14 @@ pub(crate) fn by_rule(
         return Ok(0);
     };
 
-    let held_by = cases(writes, requested)?;
-    match same_case(writes, &held_by, request, requested)? {
+    let held_by = cases(tx.writes, requested)?;
+    match same_case(tx.writes, &held_by, request, requested)? {
         Some(known) => Ok(known),
         // The target is at its containment limit; one more would change nothing.
         None if held_by.len() >= CONTAINMENT_CASES_MAX => {
             Ok(held_by.into_iter().min().unwrap_or_default())
         }
-        None => begin(ledger, writes, request, requested, cause),
+        None => begin(tx, request, requested, cause),
     }
 }
 
@@ -241,8 +240,7 @@ fn same_case(
 }
 
 fn begin(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     request: &v1::Contain,
     requested: &v1::Target,
     cause: EntryIndex,
@@ -252,13 +250,14 @@ fn begin(
     let mut in_use = Vec::new();
     let mut issuers = BTreeMap::new();
     let is_of_session_alone = requested.kind() == TargetKind::Session
-        && Feature::ContainmentWithIdentities.is_in(ledger.log.version)
+        && Feature::ContainmentWithIdentities.is_in(tx.ledger.log.version)
         && !request.with_identities;
 
     if requested.kind() == TargetKind::Session
-        && let Some(session) = ledger
+        && let Some(session) = tx
+            .ledger
             .sessions
-            .find(writes, &key::scoped(&requested.tenant_id, &requested.id))?
+            .find(tx.writes, &key::scoped(&requested.tenant_id, &requested.id))?
     {
         incomplete = session.shows_more();
         let identities = session
@@ -266,7 +265,7 @@ fn begin(
             .map(|(kind, id)| target(kind, &requested.tenant_id, id));
         if is_of_session_alone {
             in_use = identities
-                .map(|identity| used_by_others(writes, identity, &requested.id))
+                .map(|identity| used_by_others(tx.writes, identity, &requested.id))
                 .collect::<Result<_, _>>()?;
         } else {
             targets.extend(identities);
@@ -275,17 +274,17 @@ fn begin(
     }
 
     // A refusal would let the target go on, so the containment only loses its link.
-    let is_closed = Feature::ClosedIncidents.is_in(ledger.log.version)
-        && incidents::is_closed(writes, &requested.tenant_id, &request.incident_id)?;
+    let is_closed = Feature::ClosedIncidents.is_in(tx.ledger.log.version)
+        && incidents::is_closed(tx.writes, &requested.tenant_id, &request.incident_id)?;
     let incident_id = if is_closed { "" } else { &request.incident_id };
 
-    ledger.log.containments += 1;
-    let id = ledger.log.containments;
+    tx.ledger.log.containments += 1;
+    let id = tx.ledger.log.containments;
     let mut case = CaseRow {
         action: request.action,
         targets: Vec::new(),
         cause_index: cause.0,
-        began_unix_ns: ledger.log.now().0,
+        began_unix_ns: tx.ledger.log.now().0,
         released_by: None,
         reason: request.reason.clone(),
         incident_id: incident_id.to_owned(),
@@ -295,16 +294,17 @@ fn begin(
         issuers,
         own_hold: 0,
     };
-    if Feature::StandingErasures.is_in(ledger.log.version) && incident_id.is_empty() {
-        case.own_hold = ledger.log.holds + 1;
+    if Feature::StandingErasures.is_in(tx.ledger.log.version) && incident_id.is_empty() {
+        case.own_hold = tx.ledger.log.holds + 1;
     }
-    let added = add_targets(ledger, writes, id, &mut case, targets)?;
+    let added = add_targets(tx, id, &mut case, targets)?;
     for position in listed(&case, ListState::Open, id) {
-        position.enter(writes, &[]);
+        position.enter(tx.writes, &[]);
     }
 
-    writes.put(Table::ContainmentCases, id.to_be_bytes(), &case);
-    ledger.changes.push(v1::Containment {
+    tx.writes
+        .put(Table::ContainmentCases, id.to_be_bytes(), &case);
+    tx.ledger.changes.push(v1::Containment {
         in_use,
         ..case.change(ContainmentChange::Began, id, added, cause)
     });
@@ -318,9 +318,9 @@ fn begin(
         containment_id: id,
         released_by: None,
     };
-    incidents::hold(ledger, writes, &hold);
+    incidents::hold(tx, &hold);
 
-    incidents::note_containment(writes, &requested.tenant_id, incident_id, id)?;
+    incidents::note_containment(tx.writes, &requested.tenant_id, incident_id, id)?;
     Ok(id)
 }
 
@@ -367,8 +367,7 @@ fn listed(case: &CaseRow, state: ListState, number: u64) -> [ListPosition<'_>; 2
 }
 
 fn extend(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     id: u64,
     event: &v1::Event,
     shown: &[(TargetKind, String)],
@@ -376,7 +375,7 @@ fn extend(
     let mut targets = Vec::new();
     for (kind, identity_id) in shown {
         let target = target(*kind, &event.tenant_id, identity_id);
-        if !cases(writes, &target)?.contains(&id) {
+        if !cases(tx.writes, &target)?.contains(&id) {
             targets.push(target);
         }
     }
@@ -385,14 +384,14 @@ fn extend(
     }
 
     let key = id.to_be_bytes().to_vec();
-    let case = writes.read::<CaseRow>(Table::ContainmentCases, &key)?;
+    let case = tx.writes.read::<CaseRow>(Table::ContainmentCases, &key)?;
     let Some(mut case) = case.filter(|case| !case.is_of_session_alone) else {
         return Ok(());
     };
 
     let before = case.clone();
-    let added = add_targets(ledger, writes, id, &mut case, targets)?;
-    for (token, issuer) in tokens(event, ledger.log.version)
+    let added = add_targets(tx, id, &mut case, targets)?;
+    for (token, issuer) in tokens(event, tx.ledger.log.version)
         .filter(|(token, _)| added.iter().any(|target| target.id == **token))
     {
         case.issuers
@@ -401,11 +400,11 @@ fn extend(
     }
 
     if case != before {
-        writes.put(Table::ContainmentCases, key, &case);
+        tx.writes.put(Table::ContainmentCases, key, &case);
     }
     if !added.is_empty() {
-        let cause = ledger.log.next();
-        ledger
+        let cause = tx.ledger.log.next();
+        tx.ledger
             .changes
             .push(case.change(ContainmentChange::Extended, id, added, cause));
     }
@@ -414,8 +413,7 @@ fn extend(
 
 /// Adds targets to a case, within the limits of both, and returns the newly added ones.
 fn add_targets(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     id: u64,
     case: &mut CaseRow,
     targets: Vec<v1::Target>,
@@ -423,7 +421,8 @@ fn add_targets(
     let mut added = Vec::new();
     for target in targets {
         let key = target_key(&target);
-        let mut row = writes
+        let mut row = tx
+            .writes
             .read::<TargetRow>(Table::Contained, &key)?
             .unwrap_or_default();
         let has_room = case.targets.len() < containment_targets_max()
@@ -437,10 +436,10 @@ fn add_targets(
             continue;
         }
 
-        ledger.generation += 1;
-        ledger.log.contained += u64::from(row.cases.is_empty());
+        tx.ledger.generation += 1;
+        tx.ledger.log.contained += u64::from(row.cases.is_empty());
         row.cases.push(id);
-        writes.put(Table::Contained, key, &row);
+        tx.writes.put(Table::Contained, key, &row);
         case.targets.push(target.clone());
         added.push(target);
     }
@@ -450,8 +449,7 @@ fn add_targets(
 /// Releases a containment. The command becomes entry `cause`. Targets of other containments stay
 /// contained.
 fn release(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     request: &v1::Release,
     cause: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -464,7 +462,7 @@ fn release(
 
     let key = request.containment_id.to_be_bytes().to_vec();
     let name = request.containment_id.to_string();
-    let Some(mut case) = writes.read::<CaseRow>(Table::ContainmentCases, &key)? else {
+    let Some(mut case) = tx.writes.read::<CaseRow>(Table::ContainmentCases, &key)? else {
         return Err(Refusal::UnknownSubject {
             what: "containment",
             name,
@@ -482,33 +480,34 @@ fn release(
 
     for target in &case.targets {
         let key = target_key(target);
-        let mut row = writes
+        let mut row = tx
+            .writes
             .read::<TargetRow>(Table::Contained, &key)?
             .unwrap_or_default();
         row.cases.retain(|id| *id != request.containment_id);
         if row.cases.is_empty() {
-            ledger.log.contained = ledger.log.contained.saturating_sub(1);
-            writes.remove(Table::Contained, key);
+            tx.ledger.log.contained = tx.ledger.log.contained.saturating_sub(1);
+            tx.writes.remove(Table::Contained, key);
         } else {
-            writes.put(Table::Contained, key, &row);
+            tx.writes.put(Table::Contained, key, &row);
         }
     }
-    ledger.generation += 1;
+    tx.ledger.generation += 1;
 
     case.released_by = Some(cause.0);
     for position in listed(&case, ListState::Open, request.containment_id) {
-        position.leave(writes);
+        position.leave(tx.writes);
     }
     for position in listed(&case, ListState::Closed, request.containment_id) {
-        position.enter(writes, &[]);
+        position.enter(tx.writes, &[]);
     }
-    writes.put(Table::ContainmentCases, key, &case);
+    tx.writes.put(Table::ContainmentCases, key, &case);
 
-    let own_hold = incidents::hold_in_force(writes, case.own_hold)?;
+    let own_hold = incidents::hold_in_force(tx.writes, case.own_hold)?;
     let own_hold = own_hold.filter(|_| request.ends_hold && request.incident_id.is_empty());
     let released_hold_id = own_hold.as_ref().map_or(0, |(id, _)| *id);
     if let Some(hold) = own_hold {
-        incidents::end_hold(ledger, writes, hold, cause)?;
+        incidents::end_hold(tx, hold, cause)?;
     }
 
     let targets = case.targets.clone();
@@ -518,7 +517,7 @@ fn release(
         targets,
         cause,
     );
-    ledger.changes.push(v1::Containment {
+    tx.ledger.changes.push(v1::Containment {
         reason: request.reason.clone(),
         incident_id: request.incident_id.clone(),
         released_hold_id,
@@ -529,17 +528,15 @@ fn release(
 
 /// Records the containment changes of the last submission: one entry per change, in the affected
 /// session.
-pub(crate) fn record_changes(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
-) -> Result<(), StoreFault> {
-    for change in std::mem::take(&mut ledger.changes)
+pub(crate) fn record_changes(tx: &mut Tx<'_, '_>) -> Result<(), StoreFault> {
+    for change in std::mem::take(&mut tx.ledger.changes)
         .into_iter()
         .flat_map(in_entries)
     {
-        let index = ledger.log.next();
-        writes.put_bytes(Table::ContainmentLog, key::entry(index), Vec::new());
-        outbox::enqueue(ledger, writes, &change, index)?;
+        let index = tx.ledger.log.next();
+        tx.writes
+            .put_bytes(Table::ContainmentLog, key::entry(index), Vec::new());
+        outbox::enqueue(tx, &change, index)?;
 
         let about = change
             .targets
@@ -549,13 +546,16 @@ pub(crate) fn record_changes(
         let session = match &about {
             Some(about) => {
                 let key = key::scoped(&about.tenant_id, &about.id);
-                let found = ledger.sessions.find(writes, &key)?;
+                let found = tx.ledger.sessions.find(tx.writes, &key)?;
                 let is_sealed = found.is_some_and(|session| session.is_sealed());
 
-                let open = if is_sealed && Feature::SealedHeads.is_in(ledger.log.version) {
+                let open = if is_sealed && Feature::SealedHeads.is_in(tx.ledger.log.version) {
                     None
                 } else {
-                    ledger.sessions.grow(writes, &key)?.filter(|_| !is_sealed)
+                    tx.ledger
+                        .sessions
+                        .grow(tx.writes, &key)?
+                        .filter(|_| !is_sealed)
                 };
                 open.map(|session| InSession {
                     tenant: &about.tenant_id,
@@ -566,14 +566,14 @@ pub(crate) fn record_changes(
             None => None,
         };
 
-        ledger.log.append(
-            writes,
+        tx.ledger.log.append(
+            tx.writes,
             EntryDraft {
                 session,
                 ..EntryDraft::of(v1::entry_core::Body::Containment(change))
             },
         );
-        ledger.complete_many(writes);
+        tx.ledger.complete_many(tx.writes);
     }
     Ok(())
 }

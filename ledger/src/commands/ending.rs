@@ -20,11 +20,11 @@ use crate::state::log::Log;
 use crate::storage::store::StoreFault;
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     [2 Registrar from 2] EndLog(request) of NoTenant, changes NoSigner =>
-        order(&mut ledger.log, writes, request, context.index);
+        order(&mut tx.ledger.log, tx.writes, request, context.index);
     [2 Responder from 2] ConfirmRecovery(request) of NoTenant, changes NoSigner =>
-        confirm(&mut ledger.log, request);
+        confirm(&mut tx.ledger.log, request);
 }
 
 fn order(

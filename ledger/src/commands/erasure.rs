@@ -30,16 +30,16 @@ use crate::storage::row::{ErasureRow, RetentionRow};
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     // Permanent and automatic deletion both require two signers.
     [2 Registrar from 1] EraseSubject(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        erase_subject(&mut ledger.log, writes, request, context);
+        erase_subject(&mut tx.ledger.log, tx.writes, request, context);
     [2 Registrar from 3] ErasePayloads(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        erase_payloads(&mut ledger.log, writes, request, context);
+        erase_payloads(&mut tx.ledger.log, tx.writes, request, context);
     [2 Registrar from 7] WithdrawErasure(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        standing::withdraw(&ledger.log, writes, request);
+        standing::withdraw(&tx.ledger.log, tx.writes, request);
     [2 Registrar from 1] SetRetention(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        retain(writes, request, context.index, ledger.log.version);
+        retain(tx.writes, request, context.index, tx.ledger.log.version);
 }
 
 fn erase_subject(

@@ -3,6 +3,7 @@
 //! The ledger evaluates one set: the shared rules, followed by every tenant's exceptions. So ids are
 //! unique across tenants, and the limits of a rule set cover all of them.
 
+use crate::state::Tx;
 use proofline_proto::{risk::EXCEPTION_PREFIX, v1};
 
 use crate::commands::owner::Owner::Tenant;
@@ -14,16 +15,15 @@ use crate::model::apply_error::ApplyError;
 use crate::model::event::is_identifier;
 use crate::model::refusal::Refusal;
 use crate::rules::RuleSet;
-use crate::state::Ledger;
 use crate::storage::prefixes::Set;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::{RowCache, WriteSet};
 use crate::storage::{row, sets};
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     [2 Registrar from 7]
     ActivateExceptions(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        activate(ledger, writes, request, context.index);
+        activate(tx, request, context.index);
 }
 
 /// Returns the exceptions of every tenant that has some.
@@ -82,8 +82,7 @@ pub(crate) fn digest_for(
 }
 
 fn activate(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     request: &v1::ActivateExceptions,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -92,7 +91,7 @@ fn activate(
     if !is_identifier(tenant) || tenant == "*" {
         return Err(Refusal::Malformed("exceptions belong to one tenant").into());
     }
-    let Some(rules) = &ledger.rules else {
+    let Some(rules) = &tx.ledger.rules else {
         return Err(Refusal::Malformed("no rules are in force, so they have no exceptions").into());
     };
 
@@ -102,7 +101,7 @@ fn activate(
         return Err(Refusal::Malformed("a bundle of exceptions has one file and no parts").into());
     }
     let text = rules_text(&request.exceptions, bundle)?;
-    let own = RuleSet::parse_under(&text, ledger.log.version).map_err(|it| bad_rules(&it))?;
+    let own = RuleSet::parse_under(&text, tx.ledger.log.version).map_err(|it| bad_rules(&it))?;
     if !own.rules().all(|it| own.tenant_of(&it.id) == Some(tenant)) {
         return Err(Refusal::Malformed("each policy must be an exception for this tenant").into());
     }
@@ -114,16 +113,17 @@ fn activate(
         digest: own.digest().0.to_vec(),
     };
     let is_empty = own.rules().next().is_none();
-    let mut all = in_force(writes)?;
+    let mut all = in_force(tx.writes)?;
     all.retain(|it| it.tenant_id != tenant);
     all.extend((!is_empty).then(|| row.clone()));
-    ledger.rules = Some(rules.with_exceptions(&all).map_err(|it| bad_rules(&it))?);
+    tx.ledger.rules = Some(rules.with_exceptions(&all).map_err(|it| bad_rules(&it))?);
 
     if is_empty {
-        writes.remove(Table::Members, sets::exceptions(tenant));
+        tx.writes.remove(Table::Members, sets::exceptions(tenant));
     } else {
-        writes.put(Table::Members, sets::exceptions(tenant), &row);
-        writes.put(
+        tx.writes
+            .put(Table::Members, sets::exceptions(tenant), &row);
+        tx.writes.put(
             Table::Members,
             sets::exceptions_by_digest(&row.digest),
             &row,

@@ -1,5 +1,6 @@
 //! Incidents, which track the response to containments, and holds, which preserve evidence.
 
+use crate::state::Tx;
 use proofline_proto::units::HOUR_NS;
 use proofline_proto::v1;
 use v1::{IncidentCause, IncidentStage};
@@ -14,25 +15,24 @@ use crate::model::apply_error::ApplyError;
 use crate::model::event::is_identifier;
 use crate::model::refusal::Refusal;
 use crate::model::target::{is_person, names_something};
-use crate::state::Ledger;
 use crate::storage::key;
 use crate::storage::lists::{ListKind, ListPosition, ListState};
 use crate::storage::row::{CaseRow, HoldRow, IncidentRow};
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     [1 Responder from 1, 2 if !request.containment_ids.is_empty()]
     OpenIncident(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        open(writes, request, context.index, context.now);
+        open(tx.writes, request, context.index, context.now);
     [1 Responder from 1, 2 if !request.containment_ids.is_empty()]
     AdvanceIncident(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        advance(writes, request, context.index, context.now);
+        advance(tx.writes, request, context.index, context.now);
     [1 Responder from 1, 4 if is_person(request.target.as_ref())]
     PlaceHold(request) of Owner::of_target(request.target.as_ref()), changes NoSigner =>
-        place(ledger, writes, request, context.index);
+        place(tx, request, context.index);
     [2 Responder from 1] ReleaseHold(request) of OfHold(request.hold_id), changes NoSigner =>
-        release(ledger, writes, request, context.index);
+        release(tx, request, context.index);
 }
 
 /// Maximum containments per incident.
@@ -276,12 +276,13 @@ pub(crate) fn is_closed(
 }
 
 /// Places a hold for a command or a containment.
-pub(crate) fn hold(ledger: &mut Ledger, writes: &mut WriteSet<'_>, row: &HoldRow) {
-    ledger.log.holds += 1;
-    listed(row, ListState::Open, ledger.log.holds).enter(writes, &[]);
-    writes.put(Table::Holds, ledger.log.holds.to_be_bytes(), row);
+pub(crate) fn hold(tx: &mut Tx<'_, '_>, row: &HoldRow) {
+    tx.ledger.log.holds += 1;
+    listed(row, ListState::Open, tx.ledger.log.holds).enter(tx.writes, &[]);
+    tx.writes
+        .put(Table::Holds, tx.ledger.log.holds.to_be_bytes(), row);
     if let Some(target) = &row.target {
-        holds::begin(writes, target, ledger.log.holds);
+        holds::begin(tx.writes, target, tx.ledger.log.holds);
     }
 }
 
@@ -298,12 +299,7 @@ fn listed(hold_row: &HoldRow, state: ListState, number: u64) -> ListPosition<'_>
 }
 
 /// Executes a responder's command to place a hold.
-fn place(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
-    request: &v1::PlaceHold,
-    index: EntryIndex,
-) -> Result<(), Refusal> {
+fn place(tx: &mut Tx<'_, '_>, request: &v1::PlaceHold, index: EntryIndex) -> Result<(), Refusal> {
     let is_explained = [&request.matter, &request.authority]
         .iter()
         .all(|text| !text.is_empty() && text.len() <= REASON_BYTES_MAX);
@@ -325,14 +321,13 @@ fn place(
         containment_id: 0,
         released_by: None,
     };
-    hold(ledger, writes, &row);
+    hold(tx, &row);
     Ok(())
 }
 
 /// Releases a hold. Data covered by another hold stays held.
 fn release(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     request: &v1::ReleaseHold,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -343,7 +338,10 @@ fn release(
     }
 
     let name = request.hold_id.to_string();
-    let Some(row) = writes.read::<HoldRow>(Table::Holds, &request.hold_id.to_be_bytes())? else {
+    let Some(row) = tx
+        .writes
+        .read::<HoldRow>(Table::Holds, &request.hold_id.to_be_bytes())?
+    else {
         return Err(Refusal::UnknownSubject { what: "hold", name }.into());
     };
     if row.released_by.is_some() {
@@ -355,7 +353,7 @@ fn release(
         .into());
     }
 
-    Ok(end_hold(ledger, writes, (request.hold_id, row), index)?)
+    Ok(end_hold(tx, (request.hold_id, row), index)?)
 }
 
 /// Returns a hold if it is in force.
@@ -369,20 +367,19 @@ pub(crate) fn hold_in_force(
 
 /// Ends a hold in force by the command that becomes entry `index`.
 pub(crate) fn end_hold(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     (id, mut row): (u64, HoldRow),
     index: EntryIndex,
 ) -> Result<(), StoreFault> {
     row.released_by = Some(index.0);
-    listed(&row, ListState::Open, id).leave(writes);
-    listed(&row, ListState::Closed, id).enter(writes, &[]);
-    writes.put(Table::Holds, id.to_be_bytes(), &row);
+    listed(&row, ListState::Open, id).leave(tx.writes);
+    listed(&row, ListState::Closed, id).enter(tx.writes, &[]);
+    tx.writes.put(Table::Holds, id.to_be_bytes(), &row);
     if let Some(target) = &row.target {
-        holds::end(writes, target, id);
+        holds::end(tx.writes, target, id);
     }
 
-    ledger.due_erasures = (standing::pass_hold(&ledger.log, writes, id)?, id);
+    tx.ledger.due_erasures = (standing::pass_hold(&tx.ledger.log, tx.writes, id)?, id);
     Ok(())
 }
 

@@ -14,11 +14,11 @@ use crate::storage::row::AgentRow;
 use crate::storage::store::Table;
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     // Two signers if the agent is suspended, which depends on its row.
     [1 Registrar from 1]
     ChangeAgentState(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        change(ledger, writes, request, context.signers);
+        change(tx.ledger, tx.writes, request, context.signers);
 }
 
 /// Returns whether `ChangeAgentState` allows this transition.

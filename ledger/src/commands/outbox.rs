@@ -4,6 +4,7 @@
 //! Invariant: the outbox is derived from the entries, and a message is dequeued by the entry that
 //! records its result. Nothing is sent here.
 
+use crate::state::Tx;
 use proofline_proto::v1;
 use sha2::{Digest as _, Sha256};
 use v1::entry_core::Body;
@@ -44,12 +45,12 @@ pub fn message_id(origin: &str, entry: EntryIndex, outlet: &str, ordinal: u32) -
 
 /// Enqueues the messages for the change that becomes entry `index`, for every outlet of the tenant.
 pub(crate) fn enqueue(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     change: &v1::Containment,
     index: EntryIndex,
 ) -> Result<(), StoreFault> {
-    let case: CaseRow = writes
+    let case: CaseRow = tx
+        .writes
         .read(
             Table::ContainmentCases,
             &change.containment_id.to_be_bytes(),
@@ -59,7 +60,7 @@ pub(crate) fn enqueue(
         return Ok(());
     };
 
-    for (_, mut row) in outlet_rows::all(writes)? {
+    for (_, mut row) in outlet_rows::all(tx.writes)? {
         let Some(outlet) = row
             .outlet
             .clone()
@@ -69,11 +70,11 @@ pub(crate) fn enqueue(
         };
 
         let before = row.clone();
-        let about = SignalSubject::new(ledger, writes, main)?;
+        let about = SignalSubject::new(tx.ledger, tx.writes, main)?;
         let waiting = OutboxRow {
             containment_id: change.containment_id,
             change: change.change,
-            committed_unix_ns: ledger.log.now().0,
+            committed_unix_ns: tx.ledger.log.now().0,
             ..OutboxRow::default()
         };
 
@@ -90,21 +91,22 @@ pub(crate) fn enqueue(
                             .unwrap_or_default();
                     }
                     waiting.signal = Some(signal);
-                    put(writes, &mut row, index, ordinal, &waiting);
+                    put(tx.writes, &mut row, index, ordinal, &waiting);
                 }
                 SignalRoute::Elsewhere(signal) => {
                     waiting.signal = Some(signal);
                     row.not_addressable += 1;
-                    if is_webhook(outlet_rows::find(writes, &outlet.escalate_to)?.as_ref()) {
-                        forward(writes, &outlet, index, ordinal, &waiting)?;
+                    if is_webhook(outlet_rows::find(tx.writes, &outlet.escalate_to)?.as_ref()) {
+                        forward(tx.writes, &outlet, index, ordinal, &waiting)?;
                     }
                 }
             }
         }
 
         if row != before {
-            writes.put(Table::Outlets, key::text(&outlet.outlet_id), &row);
-            ledger.outlet_generation += 1;
+            tx.writes
+                .put(Table::Outlets, key::text(&outlet.outlet_id), &row);
+            tx.ledger.outlet_generation += 1;
         }
     }
     Ok(())
@@ -180,13 +182,12 @@ pub(crate) fn put_about_stream(
 /// Enqueues a message about the next entry for every webhook of a tenant, whatever the webhook
 /// subscribes to.
 pub(crate) fn put_for_all_webhooks(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     tenant: &str,
     signal: &v1::Signal,
 ) -> Result<(), StoreFault> {
     let waiting = OutboxRow {
-        committed_unix_ns: ledger.log.now().0,
+        committed_unix_ns: tx.ledger.log.now().0,
         signal: Some(signal.clone()),
         ..OutboxRow::default()
     };
@@ -194,11 +195,11 @@ pub(crate) fn put_for_all_webhooks(
         (outlet.tenant_id == "*" || outlet.tenant_id == tenant) && !outlet.escalations_only
     };
 
-    for (id, mut row) in outlet_rows::all(writes)? {
+    for (id, mut row) in outlet_rows::all(tx.writes)? {
         if is_webhook(Some(&row)) && row.outlet.as_ref().is_some_and(is_wanted) {
-            put(writes, &mut row, ledger.log.next(), 0, &waiting);
-            writes.put(Table::Outlets, key::text(&id), &row);
-            ledger.outlet_generation += 1;
+            put(tx.writes, &mut row, tx.ledger.log.next(), 0, &waiting);
+            tx.writes.put(Table::Outlets, key::text(&id), &row);
+            tx.ledger.outlet_generation += 1;
         }
     }
     Ok(())
@@ -417,14 +418,13 @@ fn is_addressable(
 
 /// Records a delivery result. Idempotent: a result that is already recorded changes nothing.
 pub(crate) fn deliver(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     prepared: &PreparedDelivery,
 ) -> Result<EntryIndex, ApplyError> {
     let delivery = &prepared.delivery;
-    registry::check_node(writes, delivery.node_id, &delivery.public_key)?;
+    registry::check_node(tx.writes, delivery.node_id, &delivery.public_key)?;
 
-    let Some(mut outlet_row) = outlet_rows::find(writes, &delivery.outlet_id)? else {
+    let Some(mut outlet_row) = outlet_rows::find(tx.writes, &delivery.outlet_id)? else {
         return Err(outlet_rows::unknown(&delivery.outlet_id).into());
     };
     let message_key = key::outbox(
@@ -432,7 +432,7 @@ pub(crate) fn deliver(
         EntryIndex(delivery.entry_index),
         delivery.ordinal,
     );
-    let Some(mut waiting) = writes.read::<OutboxRow>(Table::Outbox, &message_key)? else {
+    let Some(mut waiting) = tx.writes.read::<OutboxRow>(Table::Outbox, &message_key)? else {
         return Err(Refusal::AlreadyDone {
             what: "message",
             name: delivery.jti.clone(),
@@ -442,7 +442,7 @@ pub(crate) fn deliver(
     };
 
     let id = message_id(
-        &ledger.log.origin,
+        &tx.ledger.log.origin,
         EntryIndex(delivery.entry_index),
         &delivery.outlet_id,
         delivery.ordinal,
@@ -451,37 +451,44 @@ pub(crate) fn deliver(
         return Err(Refusal::Malformed("the delivery names another message").into());
     }
 
-    let index = ledger.log.next();
-    settle(ledger, writes, delivery, &mut outlet_row, &mut waiting)?;
+    let index = tx.ledger.log.next();
+    settle(
+        tx.ledger,
+        tx.writes,
+        delivery,
+        &mut outlet_row,
+        &mut waiting,
+    )?;
     match delivery.result() {
         DeliveryResult::Delivered | DeliveryResult::DeadLetter => {
             outlet_row.pending = outlet_row.pending.saturating_sub(1);
             outlet_row.update_waits &= !is_update(&waiting);
-            writes.remove(Table::Outbox, message_key);
+            tx.writes.remove(Table::Outbox, message_key);
         }
-        DeliveryResult::Escalated => writes.put(Table::Outbox, message_key, &waiting),
+        DeliveryResult::Escalated => tx.writes.put(Table::Outbox, message_key, &waiting),
         DeliveryResult::Paused | DeliveryResult::Disabled | DeliveryResult::Unspecified => (),
     }
 
     outlet_row.last_index = index.0;
-    writes.put(Table::Outlets, key::text(&delivery.outlet_id), &outlet_row);
+    tx.writes
+        .put(Table::Outlets, key::text(&delivery.outlet_id), &outlet_row);
 
     if delivery.containment_id != 0 {
-        writes.put_bytes(
+        tx.writes.put_bytes(
             Table::AfterContainment,
             key::after_containment(delivery.containment_id, index),
             Vec::new(),
         );
     }
-    writes.put_bytes(
+    tx.writes.put_bytes(
         Table::Deliveries,
         key::delivery(&delivery.outlet_id, index),
         Vec::new(),
     );
 
-    ledger.outlet_generation += 1;
-    Ok(ledger.log.append(
-        writes,
+    tx.ledger.outlet_generation += 1;
+    Ok(tx.ledger.log.append(
+        tx.writes,
         EntryDraft::of(Body::OutletDelivery(delivery.clone())),
     ))
 }

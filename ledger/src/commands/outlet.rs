@@ -1,5 +1,6 @@
 //! The outlet registry: who is notified of containments, and in which format.
 
+use crate::state::Tx;
 use std::collections::BTreeMap;
 
 use proofline_proto::{feature::Feature, v1};
@@ -18,30 +19,27 @@ use crate::model::endpoint::{Endpoint, Scheme};
 use crate::model::event::{is_identifier, is_outlet_name};
 use crate::model::listener::wants_notices;
 use crate::model::refusal::Refusal;
-use crate::state::Ledger;
 use crate::storage::key;
 use crate::storage::row::OutletRow;
 use crate::storage::store::Table;
-use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     // Starting or stopping an outbound flow of data requires two signers.
     [2 Registrar from 1, 2 if request.outlet.as_ref().is_some_and(wants_notices)]
     RegisterOutlet(request) of Owner::of_outlet(request.outlet.as_ref()), changes NoSigner =>
-        register(ledger, writes, request.outlet.as_ref(), context.index);
+        register(tx, request.outlet.as_ref(), context.index);
     [2 Registrar from 1] RemoveOutlet(request) of NoTenant, changes NoSigner =>
-        remove(ledger, writes, request);
+        remove(tx, request);
     [1 Registrar from 1] ResumeOutlet(request) of NoTenant, changes NoSigner =>
-        resume(ledger, writes, request, context.index);
+        resume(tx, request, context.index);
     [1 Registrar from 1, 2 if request.state.is_empty()]
     VerifyOutlet(request) of NoTenant, changes NoSigner =>
-        verify(ledger, writes, request, context.index);
+        verify(tx, request, context.index);
 }
 
 /// Registers or replaces an outlet. The command becomes entry `index`.
 fn register(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     config: Option<&v1::Outlet>,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -50,7 +48,7 @@ fn register(
     };
     check(config)?;
 
-    let known = all(writes)?;
+    let known = all(tx.writes)?;
     check_escalation(config, &known)?;
     let before = known.get(&config.outlet_id);
     if before.is_none() && known.len() >= OUTLETS_MAX {
@@ -79,9 +77,10 @@ fn register(
         outlet: Some(config.clone()),
         ..before.cloned().unwrap_or_default()
     };
-    activate(ledger, writes, &mut row, index);
-    writes.put(Table::Outlets, key::text(&config.outlet_id), &row);
-    ledger.listeners = None;
+    activate(tx, &mut row, index);
+    tx.writes
+        .put(Table::Outlets, key::text(&config.outlet_id), &row);
+    tx.ledger.listeners = None;
     Ok(())
 }
 
@@ -92,33 +91,29 @@ fn is_stream(row: &OutletRow) -> bool {
     )
 }
 
-fn activate(ledger: &mut Ledger, writes: &mut WriteSet<'_>, row: &mut OutletRow, by: EntryIndex) {
-    if Feature::SharedSignalsStreams.is_in(ledger.log.version)
+fn activate(tx: &mut Tx<'_, '_>, row: &mut OutletRow, by: EntryIndex) {
+    if Feature::SharedSignalsStreams.is_in(tx.ledger.log.version)
         && is_stream(row)
         && matches!(
             row.state(),
             v1::OutletState::Paused | v1::OutletState::Disabled
         )
     {
-        outbox::put_about_stream(ledger, writes, row, v1::SignalKind::StreamEnabled, by);
+        outbox::put_about_stream(tx.ledger, tx.writes, row, v1::SignalKind::StreamEnabled, by);
     }
 
     row.set_state(v1::OutletState::Active);
     row.state_by = by.0;
-    row.active_since_unix_ns = ledger.log.now().0;
-    ledger.outlet_generation += 1;
+    row.active_since_unix_ns = tx.ledger.log.now().0;
+    tx.ledger.outlet_generation += 1;
 }
 
 /// Removes an outlet and its queued messages.
-fn remove(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
-    request: &v1::RemoveOutlet,
-) -> Result<(), ApplyError> {
+fn remove(tx: &mut Tx<'_, '_>, request: &v1::RemoveOutlet) -> Result<(), ApplyError> {
     let id = request.outlet_id.as_str();
     check_reason(&request.reason)?;
 
-    let known = all(writes)?;
+    let known = all(tx.writes)?;
     if !known.contains_key(id) {
         return Err(unknown(id).into());
     }
@@ -131,24 +126,23 @@ fn remove(
         .into());
     }
 
-    outbox::forget(writes, id)?;
-    writes.remove(Table::Outlets, key::text(id));
-    ledger.listeners = None;
-    ledger.outlet_generation += 1;
+    outbox::forget(tx.writes, id)?;
+    tx.writes.remove(Table::Outlets, key::text(id));
+    tx.ledger.listeners = None;
+    tx.ledger.outlet_generation += 1;
     Ok(())
 }
 
 /// Resumes a paused outlet. The command becomes entry `index`.
 fn resume(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     request: &v1::ResumeOutlet,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
     let id = request.outlet_id.as_str();
     check_reason(&request.reason)?;
 
-    let Some(mut row) = find(writes, id)? else {
+    let Some(mut row) = find(tx.writes, id)? else {
         return Err(unknown(id).into());
     };
     if row.state() == v1::OutletState::Active {
@@ -160,15 +154,14 @@ fn resume(
         .into());
     }
 
-    activate(ledger, writes, &mut row, index);
-    writes.put(Table::Outlets, key::text(id), &row);
+    activate(tx, &mut row, index);
+    tx.writes.put(Table::Outlets, key::text(id), &row);
     Ok(())
 }
 
 /// Enqueues a verification event for a stream. The command becomes entry `index`.
 fn verify(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     request: &v1::VerifyOutlet,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
@@ -178,7 +171,7 @@ fn verify(
         return Err(Refusal::Malformed("the state of a verification has at most 256 bytes").into());
     }
 
-    let Some(mut row) = find(writes, id)? else {
+    let Some(mut row) = find(tx.writes, id)? else {
         return Err(unknown(id).into());
     };
     if !is_stream(&row) {
@@ -207,14 +200,14 @@ fn verify(
     }
 
     outbox::put_about_stream(
-        ledger,
-        writes,
+        tx.ledger,
+        tx.writes,
         &mut row,
         v1::SignalKind::Verification,
         index,
     );
-    writes.put(Table::Outlets, key::text(id), &row);
-    ledger.outlet_generation += 1;
+    tx.writes.put(Table::Outlets, key::text(id), &row);
+    tx.ledger.outlet_generation += 1;
     Ok(())
 }
 

@@ -24,13 +24,13 @@ use crate::storage::row::{PasskeysRow, decode};
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     [2 Registrar from 3]
     RegisterPasskey(request) of NoTenant, changes Passkeys(&request.operator_id) =>
-        register(writes, request);
+        register(tx.writes, request);
     [2 Registrar from 3]
     RevokePasskey(request) of NoTenant, changes Passkeys(&request.operator_id) =>
-        revoke(writes, request, context.index);
+        revoke(tx.writes, request, context.index);
 }
 
 /// The shortest credential id that WebAuthn allows.

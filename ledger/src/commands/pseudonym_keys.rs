@@ -16,10 +16,10 @@ use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 use crate::storage::{row, sets};
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     [1 Registrar from 7]
     ChangePseudonymKeys(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        change(writes, request, context.index);
+        change(tx.writes, request, context.index);
 }
 
 /// Returns what the ledger knows of a tenant's pseudonym keys.

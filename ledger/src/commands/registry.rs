@@ -18,45 +18,45 @@ use crate::storage::scan;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     // Commands that change who holds authority require two signers.
     [2 Registrar from 1] RegisterOperator(request) of NoTenant, changes Operators =>
-        register_operator(writes, request.operator.as_ref());
+        register_operator(tx.writes, request.operator.as_ref());
     [2 Registrar from 1] RevokeOperator(request) of NoTenant, changes Operators =>
-        revoke_operator(writes, &request.operator_id, context.index);
+        revoke_operator(tx.writes, &request.operator_id, context.index);
     [2 Registrar from 1] RegisterNode(request) of NoTenant, changes Nodes =>
-        register_node(writes, request.node.as_ref());
+        register_node(tx.writes, request.node.as_ref());
     [2 Registrar from 1] RetireNode(request) of NoTenant, changes Nodes =>
-        retire_node(writes, request.node_id, context.index);
+        retire_node(tx.writes, request.node_id, context.index);
     [1 Registrar from 1]
     RegisterCollector(request) of Tenant(&request.tenant_id),
     changes Collector(&request.collector_id) =>
-        register_collector(writes, request, context.index, ledger.log.version);
+        register_collector(tx.writes, request, context.index, tx.ledger.log.version);
     [1 Registrar from 7] SetPrivacyCheck(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        change_collector(writes, &request.tenant_id, &request.collector_id, &request.reason, |row| {
+        change_collector(tx.writes, &request.tenant_id, &request.collector_id, &request.reason, |row| {
             row.privacy_check = request.enabled;
         });
     [1 Registrar from 7] SetMapExemption(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        change_collector(writes, &request.tenant_id, &request.collector_id, &request.reason, |row| {
+        change_collector(tx.writes, &request.tenant_id, &request.collector_id, &request.reason, |row| {
             row.map_exempt = request.exempt;
         });
     [1 Registrar from 1]
     RevokeCollector(request) of NoTenant, changes Collector(&request.collector_id) =>
-        revoke_collector(writes, &request.collector_id, context.index);
+        revoke_collector(tx.writes, &request.collector_id, context.index);
     [1 Registrar from 1] RegisterAgent(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        register_agent(writes, request, context.index, context.now);
+        register_agent(tx.writes, request, context.index, context.now);
     [1 Registrar from 1] RevokeAgent(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        revoke_agent(writes, request);
+        revoke_agent(tx.writes, request);
     [1 Registrar from 1, 3 if is_of_console(request.grant.as_ref())]
     GrantRole(request) of Owner::of_grant(request.grant.as_ref()), changes NoSigner =>
-        grant_role(writes, request.grant.as_ref());
+        grant_role(tx.writes, request.grant.as_ref());
     [1 Registrar from 1, 3 if is_of_console(request.grant.as_ref())]
     RevokeRole(request) of Owner::of_grant(request.grant.as_ref()), changes NoSigner =>
-        revoke_role(writes, request.grant.as_ref());
+        revoke_role(tx.writes, request.grant.as_ref());
     [1 Registrar from 1] DeclarePurpose(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        declare_purpose(writes, request);
+        declare_purpose(tx.writes, request);
     [1 Registrar from 1] RegisterServer(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        register_server(writes, request, context.now);
+        register_server(tx.writes, request, context.now);
 }
 
 /// Maximum agents or vantages per registration.

@@ -12,9 +12,9 @@ use crate::storage::row::AgentRow;
 use crate::storage::store::Table;
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     [1 Registrar from 3] SignOffReview(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        check(writes, request, context.now.0);
+        check(tx.writes, request, context.now.0);
 }
 
 fn check(

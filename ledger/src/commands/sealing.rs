@@ -4,6 +4,7 @@
 //! No outcome can follow it. So from apply version 7 a seal is refused while calls are open, unless it
 //! is forced, which gives them up as unknown.
 
+use crate::state::Tx;
 use proofline_proto::{feature::Feature, v1};
 
 use crate::commands::owner::Owner::Tenant;
@@ -11,7 +12,6 @@ use crate::commands::spec::commands;
 use crate::ids::EntryIndex;
 use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
-use crate::state::Ledger;
 use crate::state::log::{InSession, Log};
 use crate::state::session::SessionCache;
 use crate::storage::key::{self, RowKey};
@@ -23,21 +23,20 @@ use crate::storage::writes::WriteSet;
 const COMPARED_MAX: usize = 10_000;
 const PAGE_SIZE: usize = 256;
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     [1 Responder from 1] SealSession(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        seal(ledger, writes, request, context.index);
+        seal(tx, request, context.index);
 }
 
 /// Seals a session by the command that becomes entry `index`.
 fn seal(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     request: &v1::SealSession,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
     // Not `grow`, which writes the head row: a replay never sees a refusal.
-    let Some(session) = ledger.sessions.find(
-        writes,
+    let Some(session) = tx.ledger.sessions.find(
+        tx.writes,
         &key::scoped(&request.tenant_id, &request.session_id),
     )?
     else {
@@ -56,8 +55,8 @@ fn seal(
         .into());
     }
 
-    if Feature::KeptReports.is_in(ledger.log.version) {
-        let open = OpenCalls::of(&ledger.log, writes, request, session.span())?;
+    if Feature::KeptReports.is_in(tx.ledger.log.version) {
+        let open = OpenCalls::of(&tx.ledger.log, tx.writes, request, session.span())?;
         let is_idle = open.is_whole && open.rows.is_empty();
         if !is_idle && !request.force {
             return Err(Refusal::OpenCalls {
@@ -66,7 +65,7 @@ fn seal(
             .into());
         }
         for (table, key) in open.rows {
-            writes.remove(table, key);
+            tx.writes.remove(table, key);
         }
     }
 

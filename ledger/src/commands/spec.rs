@@ -1,5 +1,6 @@
 //! Command declarations: one row per command, next to the function that executes it.
 
+use crate::state::Tx;
 use proofline_proto::v1;
 
 use crate::commands::owner::Owner;
@@ -8,8 +9,6 @@ use crate::limits::REASON_BYTES_MAX;
 use crate::model::apply_error::ApplyError;
 use crate::model::refusal::Refusal;
 use crate::prepare::PreparedCommand;
-use crate::state::Ledger;
-use crate::storage::writes::WriteSet;
 
 /// A command's message. The dispatch is generated from the protobuf schema, so a command without a
 /// row does not compile.
@@ -21,8 +20,7 @@ pub(super) trait Command {
 
     fn carry_out(
         &self,
-        ledger: &mut Ledger,
-        writes: &mut WriteSet<'_>,
+        tx: &mut Tx<'_, '_>,
         context: &CommandContext<'_>,
     ) -> Result<(), ApplyError>;
 }
@@ -98,7 +96,7 @@ impl SignerChange<'_> {
 /// A new command is `from` the version that introduces it: earlier releases cannot read it, so it
 /// must not appear in a log before then.
 macro_rules! commands {
-    (|$ledger:ident, $writes:ident, $context:ident| $(
+    (|$tx:ident, $context:ident| $(
         [$signers:literal $role:ident from $first:literal $(, $later:literal if $condition:expr)*]
         $command:ident($request:ident) of $owner:expr, changes $changed:ident $(($whose:expr))? => $effect:expr;
     )*) => {$(
@@ -117,8 +115,7 @@ macro_rules! commands {
 
             fn carry_out(
                 &self,
-                $ledger: &mut $crate::state::Ledger,
-                $writes: &mut $crate::storage::writes::WriteSet<'_>,
+                $tx: &mut $crate::state::Tx<'_, '_>,
                 $context: &$crate::commands::spec::CommandContext<'_>,
             ) -> Result<(), $crate::model::apply_error::ApplyError> {
                 let $request = self;

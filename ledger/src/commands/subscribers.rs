@@ -1,5 +1,6 @@
 //! The webhooks that subscribe to notices, and the notice of an answer to an approval request.
 
+use crate::state::Tx;
 use std::sync::Arc;
 
 use proofline_proto::{feature::Feature, v1};
@@ -18,12 +19,8 @@ const ANSWER_ORDINAL: u32 = 1;
 
 /// Enqueues the answer in the next entry for the outlets that hear of approval requests. Its signal
 /// has the kind of the request's, because outlets of earlier releases know no other.
-pub(crate) fn enqueue_answer(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
-    request: &ApprovalRow,
-) -> Result<(), StoreFault> {
-    if !Feature::AnswerNotices.is_in(ledger.log.version) {
+pub(crate) fn enqueue_answer(tx: &mut Tx<'_, '_>, request: &ApprovalRow) -> Result<(), StoreFault> {
+    if !Feature::AnswerNotices.is_in(tx.ledger.log.version) {
         return Ok(());
     }
 
@@ -36,40 +33,33 @@ pub(crate) fn enqueue_answer(
         agent_id: request.agent_id.clone(),
         ..Default::default()
     };
-    for listener in listeners(ledger, writes)?.iter() {
+    for listener in listeners(tx.ledger, tx.writes)?.iter() {
         if listener.approvals && listener.hears_of(&request.tenant_id) {
-            put(
-                ledger,
-                writes,
-                &listener.outlet_id,
-                ANSWER_ORDINAL,
-                signal.clone(),
-            )?;
+            put(tx, &listener.outlet_id, ANSWER_ORDINAL, signal.clone())?;
         }
     }
     Ok(())
 }
 
 pub(crate) fn put(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     outlet_id: &str,
     ordinal: u32,
     signal: v1::Signal,
 ) -> Result<(), StoreFault> {
     let waiting = OutboxRow {
-        committed_unix_ns: ledger.log.now().0,
+        committed_unix_ns: tx.ledger.log.now().0,
         signal: Some(signal),
         ..OutboxRow::default()
     };
 
-    let Some(mut row) = outlet_rows::find(writes, outlet_id)? else {
+    let Some(mut row) = outlet_rows::find(tx.writes, outlet_id)? else {
         return Ok(());
     };
 
-    outbox::put(writes, &mut row, ledger.log.next(), ordinal, &waiting);
-    writes.put(Table::Outlets, key::text(outlet_id), &row);
-    ledger.outlet_generation += 1;
+    outbox::put(tx.writes, &mut row, tx.ledger.log.next(), ordinal, &waiting);
+    tx.writes.put(Table::Outlets, key::text(outlet_id), &row);
+    tx.ledger.outlet_generation += 1;
     Ok(())
 }
 

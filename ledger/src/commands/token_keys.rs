@@ -19,13 +19,13 @@ use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 use crate::storage::{key, sets};
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     // Whoever holds such a key has all the access that targets give to its issuer.
     [2 Registrar from 4]
     RegisterTokenKey(request) of Tenant(&request.tenant_id), changes TokenKeys =>
-        register(writes, request, context.index);
+        register(tx.writes, request, context.index);
     [1 Registrar from 4] RevokeTokenKey(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        revoke(writes, request);
+        revoke(tx.writes, request);
 }
 
 /// The row of [`sets::Set::TokenKeys`]. Its keys have no `entry`.

@@ -13,9 +13,9 @@ use crate::storage::sets;
 use crate::storage::store::Table;
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     [1 Registrar from 1] PinTool(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        pin(writes, request);
+        pin(tx.writes, request);
 }
 
 /// Length of the digest of a definition.

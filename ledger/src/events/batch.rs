@@ -3,49 +3,41 @@
 //!
 //! [`apply`] either refuses a batch whole or takes its position in the lane. Then each of its
 //! events becomes an entry: a rejection if it is invalid or not permitted, and otherwise a record
-//! with its decision. [`BatchApplier::append`] lists the steps of a decision.
+//! with its decision. [`steps`] has the steps of a decision.
 
 pub(crate) mod collector;
 mod occupied;
 mod openings;
+mod steps;
 mod tool_maps;
 
-use std::borrow::Cow;
+use crate::state::Tx;
 
 use proofline_proto::{feature::Feature, v1};
-use prost::bytes::Bytes;
 use v1::entry_core::Body;
 
-use collector::{
-    CollectorRegistration, check_key, check_scope, is_agent_in_scope, named_agent, read_collector,
-};
+use collector::{CollectorRegistration, check_key, check_scope, is_agent_in_scope, read_collector};
 use occupied::{first_receipt, record_equivocation};
 use openings::{original_response, remember_opening};
+use steps::{AdmittedEvent, EventContext};
 use tool_maps::MapReading;
 
 use super::requests::{self, RequestMatch};
 use crate::commands::containment;
-use crate::commands::holds;
 use crate::commands::pseudonym_keys;
 use crate::crypto::hash::Hash;
 use crate::events::collector_memory;
-use crate::events::decision;
 use crate::events::duplicates;
-use crate::events::facts;
 use crate::events::loss_reports;
-use crate::events::notices;
 use crate::events::quota;
-use crate::events::tokens;
 use crate::ids::{EntryIndex, Epoch, Sequence};
 use crate::model::apply_error::ApplyError;
 use crate::model::event::{EventRejection, ParsedEvent, is_request};
 use crate::model::refusal::Refusal;
 use crate::prepare::{PreparedBatch, PreparedEvent, PreparedOpenLane};
-use crate::rules::RuleSet;
 use crate::state::Ledger;
-use crate::state::intent_cache::StoredIntent;
-use crate::state::log::{EntryDraft, EventEntry, InSession};
-use crate::state::session::{NextSession, SessionClaim, Slot};
+use crate::state::log::EntryDraft;
+use crate::state::session::{NextSession, SessionClaim};
 use crate::storage::key::{self, RowKey};
 use crate::storage::row::{LaneRow, QuotaRow, StatementRow};
 use crate::storage::store::{StoreFault, Table};
@@ -54,11 +46,10 @@ use crate::storage::writes::WriteSet;
 /// Applies a batch, or returns why it is refused. Idempotent: a retried batch gets its original
 /// receipt.
 pub(crate) fn apply(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     batch: &PreparedBatch,
 ) -> Result<v1::AppendResponse, ApplyError> {
-    let row = read_collector(writes, &batch.statement.collector_id)?;
+    let row = read_collector(tx.writes, &batch.statement.collector_id)?;
     let Some(collector) = CollectorRegistration::of(row.as_deref()) else {
         return Err(Refusal::UnknownCollector(batch.statement.collector_id.clone()).into());
     };
@@ -66,11 +57,11 @@ pub(crate) fn apply(
     // The position is checked before the key, so a retry gets its receipt even after the collector
     // was revoked.
     let lane_key = key::lane(&batch.statement.collector_id, batch.lane);
-    let lane: LaneRow = writes.read(Table::Lanes, &lane_key)?.unwrap_or_default();
+    let lane: LaneRow = tx.writes.read(Table::Lanes, &lane_key)?.unwrap_or_default();
     if let Err(misplaced) = check_position(&lane, batch) {
         // Only a position other than the next one can already be occupied.
-        if let Some(held) = held_position(writes, batch)? {
-            return repeated(ledger, writes, batch, &held);
+        if let Some(held) = held_position(tx.writes, batch)? {
+            return repeated(tx, batch, &held);
         }
 
         // The refusal describes the lane, so only the registered key gets it.
@@ -80,10 +71,15 @@ pub(crate) fn apply(
     check_key(&collector, &batch.statement.public_key)?;
 
     // The number of events is checked first, so that a batch beyond that quota is not even decoded.
-    let window = quota::reserve(ledger, writes, collector.registration, batch.events.len())?;
-    let mut buffer = std::mem::take(&mut ledger.scratch.events);
-    let contents = buffer.read(&batch.events, ledger.log.version);
-    let quota = window.admit(ledger, writes, contents)?;
+    let window = quota::reserve(
+        tx.ledger,
+        tx.writes,
+        collector.registration,
+        batch.events.len(),
+    )?;
+    let mut buffer = std::mem::take(&mut tx.ledger.scratch.events);
+    let contents = buffer.read(&batch.events, tx.ledger.log.version);
+    let quota = window.admit(tx.ledger, tx.writes, contents)?;
 
     let applier = BatchApplier {
         batch,
@@ -92,10 +88,10 @@ pub(crate) fn apply(
         lane,
         lane_key,
     };
-    let receipt = applier.apply_events(ledger, writes, contents)?;
+    let receipt = applier.apply_events(tx, contents)?;
 
     buffer.trim();
-    ledger.scratch.events = buffer;
+    tx.ledger.scratch.events = buffer;
     Ok(receipt)
 }
 
@@ -156,17 +152,6 @@ fn last_digest(lane: &LaneRow) -> Hash {
         .unwrap_or(Hash::ZERO)
 }
 
-/// The next event to record, with its exact bytes and its existing session.
-#[derive(Clone, Copy)]
-struct AdmittedEvent<'a> {
-    event: &'a v1::Event,
-    exact: &'a Bytes,
-    session: Option<Slot>,
-    reading: MapReading,
-    /// It is a report that contradicts its session.
-    is_mismatch: bool,
-}
-
 /// Applies the next batch of a lane.
 struct BatchApplier<'a> {
     batch: &'a PreparedBatch,
@@ -180,16 +165,15 @@ impl BatchApplier<'_> {
     /// Appends one entry for each event. A batch without events closes the epoch.
     fn apply_events(
         mut self,
-        ledger: &mut Ledger,
-        writes: &mut WriteSet<'_>,
+        tx: &mut Tx<'_, '_>,
         contents: &[ParsedEvent],
     ) -> Result<v1::AppendResponse, StoreFault> {
-        let first_index = ledger.log.next();
+        let first_index = tx.ledger.log.next();
         let mut events = Vec::with_capacity(self.batch.events.len());
         let last = self.batch.events.len().saturating_sub(1);
 
         for (offset, (prepared, content)) in self.batch.events.iter().zip(contents).enumerate() {
-            let admission = self.admit(ledger, writes, prepared, content)?;
+            let admission = self.admit(tx, prepared, content)?;
             // A rejected event commits to no payloads, and its entry does not show their sizes.
             self.quota.payload_bytes +=
                 admission.map_or(0, |admitted| quota::payload_bytes(admitted.event));
@@ -197,26 +181,32 @@ impl BatchApplier<'_> {
             // Batch-level rows belong to the batch's last entry, so that they can be re-derived
             // from entries alone.
             if offset == last {
-                self.close_batch(writes, first_index);
+                self.close_batch(tx.writes, first_index);
             }
 
             let receipt = match admission {
-                Ok(admitted) => self.append(ledger, writes, offset, admitted)?,
-                Err(rejected) => {
-                    self.reject(ledger, writes, offset, (prepared, content), rejected)?
+                Ok(admitted) => {
+                    let context = EventContext::new(
+                        tx.ledger,
+                        &self.collector,
+                        &self.batch.statement,
+                        admitted,
+                    );
+                    context.apply(tx, batch_offset(offset))?
                 }
+                Err(rejected) => self.reject(tx, offset, (prepared, content), rejected)?,
             };
             events.push(receipt);
-            ledger.complete_many(writes);
+            tx.ledger.complete_many(tx.writes);
         }
 
         if self.batch.events.is_empty() {
             self.lane.closed = true;
-            self.close_batch(writes, first_index);
+            self.close_batch(tx.writes, first_index);
             let body = Body::LaneClosed(v1::LaneClosed {
                 at: Some(self.position(0)),
             });
-            ledger.log.append(writes, EntryDraft::of(body));
+            tx.ledger.log.append(tx.writes, EntryDraft::of(body));
         }
 
         Ok(v1::AppendResponse {
@@ -230,8 +220,7 @@ impl BatchApplier<'_> {
     /// Decides whether an event is recorded or rejected, and opens its session.
     fn admit<'e>(
         &mut self,
-        ledger: &mut Ledger,
-        writes: &mut WriteSet<'_>,
+        tx: &mut Tx<'_, '_>,
         prepared: &'e PreparedEvent,
         content: &'e ParsedEvent,
     ) -> Result<Result<AdmittedEvent<'e>, EventRejection>, StoreFault> {
@@ -244,22 +233,24 @@ impl BatchApplier<'_> {
             return Ok(Err(reason.into()));
         }
         if let Some(report) = loss_reports::of(event)
-            && !loss_reports::is_possible(ledger, writes, report)?
+            && !loss_reports::is_possible(tx.ledger, tx.writes, report)?
         {
             return Ok(Err(EventRejection::impossible_loss()));
         }
 
         // Before the session is entered: a repeat changes nothing, and is no event after a seal.
         let collector_id = &self.batch.statement.collector_id;
-        if let Some(first) = duplicates::find(writes, collector_id, event, ledger.log.kept_from)? {
+        if let Some(first) =
+            duplicates::find(tx.writes, collector_id, event, tx.ledger.log.kept_from)?
+        {
             return Ok(Err(EventRejection::duplicate(first)));
         }
 
-        let request = requests::find(&ledger.log, writes, event)?;
+        let request = requests::find(&tx.ledger.log, tx.writes, event)?;
         if let RequestMatch::Rejected(rejection) = request {
             return Ok(Err(rejection));
         }
-        let reading = tool_maps::check(ledger, &self.collector, event, &request);
+        let reading = tool_maps::check(tx.ledger, &self.collector, event, &request);
         if reading == MapReading::Stale {
             return Ok(Err(v1::RejectionReason::StaleToolMaps.into()));
         }
@@ -274,27 +265,28 @@ impl BatchApplier<'_> {
         let Some(claim) = SessionClaim::of(event) else {
             return Ok(Ok(admitted));
         };
-        if claim.agent.is_empty() && !self.may_write_for_agent_of(ledger, writes, claim)? {
+        if claim.agent.is_empty() && !self.may_write_for_agent_of(tx.ledger, tx.writes, claim)? {
             return Ok(Err(v1::RejectionReason::AgentOutOfScope.into()));
         }
 
-        if collector_memory::is_stale(&mut ledger.sessions, writes, collector_id, event)? {
+        if collector_memory::is_stale(&mut tx.ledger.sessions, tx.writes, collector_id, event)? {
             return Ok(Err(v1::RejectionReason::StaleMemory.into()));
         }
 
         // Entering a new session takes the next ordinal, which is how the quota counts it.
-        let ordinal_before = ledger.log.next_session;
+        let ordinal_before = tx.ledger.log.next_session;
         let mut next = NextSession {
-            first_index: ledger.log.next(),
-            ordinal: &mut ledger.log.next_session,
+            first_index: tx.ledger.log.next(),
+            ordinal: &mut tx.ledger.log.next_session,
         };
-        let entered = ledger
-            .sessions
-            .enter(writes, claim, &mut next, ledger.log.version)?;
-        self.quota.sessions += ledger.log.next_session - ordinal_before;
+        let entered =
+            tx.ledger
+                .sessions
+                .enter(tx.writes, claim, &mut next, tx.ledger.log.version)?;
+        self.quota.sessions += tx.ledger.log.next_session - ordinal_before;
 
         // A sign-in asks to change its session.
-        let is_kept = Feature::KeptReports.is_in(ledger.log.version)
+        let is_kept = Feature::KeptReports.is_in(tx.ledger.log.version)
             && !is_request(event)
             && !matches!(event.body, Some(v1::event::Body::StepUpCleared(_)));
         Ok(match entered {
@@ -305,7 +297,11 @@ impl BatchApplier<'_> {
             Err(v1::RejectionReason::SessionMismatch) if is_kept => {
                 let key = key::scoped(claim.tenant, claim.id);
                 Ok(AdmittedEvent {
-                    session: ledger.sessions.find(writes, &key)?.map(|it| it.slot()),
+                    session: tx
+                        .ledger
+                        .sessions
+                        .find(tx.writes, &key)?
+                        .map(|it| it.slot()),
                     is_mismatch: true,
                     ..admitted
                 })
@@ -330,182 +326,12 @@ impl BatchApplier<'_> {
         Ok(is_agent_in_scope(self.collector.registration, agent))
     }
 
-    /// Decides on an admitted event, and appends its entry.
-    fn append(
-        &self,
-        ledger: &mut Ledger,
-        writes: &mut WriteSet<'_>,
-        offset: usize,
-        admitted: AdmittedEvent<'_>,
-    ) -> Result<v1::EventReceipt, StoreFault> {
-        let AdmittedEvent {
-            event,
-            exact,
-            session,
-            reading,
-            is_mismatch,
-        } = admitted;
-        let agent = agent_of(ledger, admitted);
-
-        // A report that contradicts its session is listed there, but judged as if it had none.
-        let detached = is_mismatch.then(|| v1::Event {
-            session: None,
-            ..event.clone()
-        });
-        let judged = detached.as_ref().unwrap_or(event);
-
-        // Cover: find the containments that apply. History has already happened, so none does.
-        let mut cover = containment::Coverage::default();
-        if !event.history {
-            cover = containment::cover(ledger, writes, event, &agent)?;
-            containment::note(ledger, writes, judged, &agent, &cover)?;
-        }
-
-        self.note_links(ledger, writes, judged)?;
-        let has_effective_identities = Feature::EffectiveIdentities.is_in(ledger.log.version);
-        if !has_effective_identities {
-            holds::note(writes, event, (&agent, ""), ledger.log.version)?;
-        }
-
-        let collector_id = &self.batch.statement.collector_id;
-        collector_memory::note(&mut ledger.sessions, writes, collector_id, judged)?;
-
-        // Observe and decide.
-        let mut request = requests::find(&ledger.log, writes, event)?;
-        let counted_in = session.filter(|_| !is_mismatch);
-        let mut observed = facts::observe(ledger, writes, judged, &agent, counted_in)?;
-        if is_mismatch && observed.facts.intent_unknown {
-            request = RequestMatch::Unrelated;
-        }
-        observed.is_mismatch = is_mismatch;
-        observed.is_unread = reading == MapReading::Missing;
-        observed.has_other_keys = collector_memory::note_keys(writes, collector_id, event)?;
-        if let Some(mark) = &event.filtered {
-            let collector = self.collector.registration;
-            observed.has_other_keys |= pseudonym_keys::record_use(
-                writes,
-                collector,
-                &mark.pseudonym_key,
-                ledger.log.next(),
-            )?;
-        }
-        if has_effective_identities {
-            // The credential that the decision states counts for holds and containments too.
-            let inherited = &observed.inherited.credential_id;
-            holds::note(writes, event, (&agent, inherited), ledger.log.version)?;
-            if ledger.log.contained > 0 && !event.history && !inherited.is_empty() {
-                cover.add_credential(writes, &event.tenant_id, inherited)?;
-            }
-
-            // Only its intent names the server of an outcome.
-            let server = &observed.facts.server;
-            if ledger.log.contained > 0 && !event.history && !server.is_empty() {
-                cover.add_server(writes, &event.tenant_id, server)?;
-            }
-        }
-        let mut decision = decision::decide(ledger, writes, judged, &agent, &cover, &observed)?;
-        decision.token =
-            tokens::grant(ledger, writes, (collector_id, event), &decision, &observed)?;
-        if let Some(kept) = &mut ledger.observed {
-            kept.push((ledger.log.next(), (*observed.facts).clone()));
-        }
-
-        match loss_reports::of(event) {
-            Some(report) => {
-                loss_reports::record(ledger, writes, event, (collector_id, report.log))?
-            }
-            None => notices::enqueue(ledger, writes, judged, &agent, &decision)?,
-        }
-
-        // Settle: write the state changes that had to wait for the verdict.
-        request.record(&ledger.log, writes, event, &decision)?;
-        decision::note_agent(ledger, writes, observed.agent_row);
-        let contained = if cover.is_empty() {
-            facts::DeniedByContainment::No
-        } else {
-            facts::DeniedByContainment::Yes
-        };
-        let facts = observed.settle(ledger, writes, &decision, contained)?;
-        containment::note_covered(writes, &cover, ledger.log.next());
-        duplicates::remember(writes, collector_id, event, ledger.log.next());
-        if let Some(intent) = StoredIntent::of(event, &decision) {
-            ledger
-                .intents
-                .insert(ledger.log.next(), intent, exact.len());
-        }
-
-        // Append: write the entry, which advances the state digest over the writes above.
-        let grown = session.and_then(|slot| ledger.sessions.grow_at(slot));
-        let session = SessionClaim::of(event)
-            .zip(grown)
-            .map(|(claim, session)| InSession {
-                tenant: claim.tenant,
-                id: claim.id,
-                session,
-            });
-        let session_position = session.as_ref().map_or(0, |joined| joined.session.size());
-        let statement = &self.batch.statement;
-        let rule_set = ledger.rules.as_ref().map(RuleSet::digest);
-        let recorded = EventEntry {
-            event,
-            exact,
-            statement,
-            offset: batch_offset(offset),
-            decision: &decision,
-            facts: &facts,
-            rule_set,
-        };
-        ledger.log.append_event(writes, &recorded, session);
-        ledger.scratch.facts = Some(facts);
-
-        let v1::Decision {
-            verdict,
-            findings,
-            action_digest,
-            token,
-            ..
-        } = decision;
-        Ok(v1::EventReceipt {
-            verdict,
-            session_position,
-            rejection: 0,
-            findings,
-            action_digest,
-            field: String::new(),
-            duplicate_of: 0,
-            token,
-        })
-    }
-
-    /// Records the session that an event spawns, or hands off to.
-    fn note_links(
-        &self,
-        ledger: &mut Ledger,
-        writes: &mut WriteSet<'_>,
-        event: &v1::Event,
-    ) -> Result<(), StoreFault> {
-        match &event.body {
-            Some(v1::event::Body::SubAgentSpawned(spawned))
-                if is_agent_in_scope(self.collector.registration, &spawned.child_agent_id) =>
-            {
-                containment::note_spawn(writes, event, spawned)
-            }
-            Some(v1::event::Body::HandedOff(hand_off))
-                if Feature::ContainmentFollowsWork.is_in(ledger.log.version) =>
-            {
-                containment::note_hand_off(&mut ledger.sessions, writes, event, hand_off)
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Records an event's rejection and the reason. From apply version 2 on, the entry names the
     /// invalid field or the sealed session. A seal does not stop an agent, so this shows what it
     /// did afterwards.
     fn reject(
         &self,
-        ledger: &mut Ledger,
-        writes: &mut WriteSet<'_>,
+        tx: &mut Tx<'_, '_>,
         offset: usize,
         (prepared, content): (&PreparedEvent, &ParsedEvent),
         EventRejection {
@@ -514,7 +340,7 @@ impl BatchApplier<'_> {
             duplicate_of,
         }: EventRejection,
     ) -> Result<v1::EventReceipt, StoreFault> {
-        let has_details = Feature::RejectionDetails.is_in(ledger.log.version);
+        let has_details = Feature::RejectionDetails.is_in(tx.ledger.log.version);
         let mut body = v1::Rejection {
             at: Some(self.position(offset)),
             event_leaf: prepared.leaf.0.to_vec(),
@@ -537,9 +363,9 @@ impl BatchApplier<'_> {
             Err(_) => prepared.rejected_session.as_deref(),
         };
         if let Some(session) = session.filter(|it| !it.session_id.is_empty()) {
-            self.name_session(ledger, writes, session, &mut body)?;
+            self.name_session(tx, session, &mut body)?;
         }
-        if Feature::EntryKinds.is_in(ledger.log.version) {
+        if Feature::EntryKinds.is_in(tx.ledger.log.version) {
             body.tenant_id
                 .clone_from(&self.collector.registration.tenant_id);
         }
@@ -550,30 +376,29 @@ impl BatchApplier<'_> {
             duplicate_of,
             ..Default::default()
         };
-        ledger
+        tx.ledger
             .log
-            .append(writes, EntryDraft::of(Body::Rejection(body)));
+            .append(tx.writes, EntryDraft::of(Body::Rejection(body)));
         Ok(receipt)
     }
 
     /// Names the session in a rejection that was made because of it.
     fn name_session(
         &self,
-        ledger: &mut Ledger,
-        writes: &mut WriteSet<'_>,
+        tx: &mut Tx<'_, '_>,
         session: &v1::SessionRef,
         rejection: &mut v1::Rejection,
     ) -> Result<(), StoreFault> {
         use v1::RejectionReason::{SessionMismatch, SessionSealed, SessionTooDeep};
 
         let tenant = &self.collector.registration.tenant_id;
-        let version = ledger.log.version;
+        let version = tx.ledger.log.version;
         match rejection.reason() {
             SessionSealed if Feature::RejectionDetails.is_in(version) => {
-                containment::note_rejected(ledger, writes, tenant, &session.session_id)?;
+                containment::note_rejected(tx, tenant, &session.session_id)?;
             }
             SessionTooDeep if Feature::ContainmentFollowsWork.is_in(version) => {
-                containment::note_too_deep(writes, tenant, session)?;
+                containment::note_too_deep(tx.writes, tenant, session)?;
                 rejection.parent_session_id = session.parent_session_id.clone();
             }
             SessionMismatch if Feature::KeptReports.is_in(version) => (),
@@ -632,24 +457,10 @@ fn batch_offset(offset: usize) -> u32 {
     u32::try_from(offset).unwrap_or(u32::MAX)
 }
 
-/// Returns the agent that an event is evaluated for: the event's (which matches the session's), or
-/// else the session's.
-fn agent_of<'a>(ledger: &Ledger, admitted: AdmittedEvent<'a>) -> Cow<'a, str> {
-    let named = named_agent(admitted.event);
-    if named.is_empty()
-        && let Some(session) = admitted.session.and_then(|slot| ledger.sessions.at(slot))
-    {
-        return Cow::Owned(session.agent().to_owned());
-    }
-
-    Cow::Borrowed(named)
-}
-
 /// Handles a batch at an occupied position: a retry gets the original receipt, and a different
 /// batch is recorded as an equivocation.
 fn repeated(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     batch: &PreparedBatch,
     held: &StatementRow,
 ) -> Result<v1::AppendResponse, ApplyError> {
@@ -665,10 +476,10 @@ fn repeated(
 
     if held.digest == batch.digest.0 {
         let first_index = EntryIndex(held.first_index);
-        return Ok(first_receipt(ledger, writes, batch, first_index)?);
+        return Ok(first_receipt(tx.ledger, tx.writes, batch, first_index)?);
     }
 
-    let recorded = record_equivocation(ledger, writes, batch, held)?;
+    let recorded = record_equivocation(tx, batch, held)?;
     Err(Refusal::Equivocation {
         epoch: batch.epoch,
         sequence: batch.sequence,
@@ -680,23 +491,22 @@ fn repeated(
 /// Opens a lane: assigns the next epoch, which fences the previous one. Idempotent: a nonce among
 /// the lane's most recent gets its original response.
 pub(crate) fn open_lane(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     open: &PreparedOpenLane,
 ) -> Result<v1::OpenLaneResponse, ApplyError> {
-    let row = read_collector(writes, open.collector())?;
+    let row = read_collector(tx.writes, open.collector())?;
     let Some(collector) = CollectorRegistration::of(row.as_deref()) else {
         return Err(Refusal::UnknownCollector(open.collector().to_owned()).into());
     };
     check_key(&collector, &open.request.public_key)?;
 
     let lane_key = key::lane(open.collector(), open.lane);
-    let lane: LaneRow = writes.read(Table::Lanes, &lane_key)?.unwrap_or_default();
-    if let Some(response) = original_response(writes, open, Epoch(lane.epoch))? {
+    let lane: LaneRow = tx.writes.read(Table::Lanes, &lane_key)?.unwrap_or_default();
+    if let Some(response) = original_response(tx.writes, open, Epoch(lane.epoch))? {
         return Ok(response);
     }
 
-    let quota = quota::reserve_opening(ledger, writes, collector.registration)?;
+    let quota = quota::reserve_opening(tx.ledger, tx.writes, collector.registration)?;
     let last = lane.last.clone().unwrap_or_else(|| v1::LaneHead {
         digest: Hash::ZERO.0.to_vec(),
         ..Default::default()
@@ -706,7 +516,7 @@ pub(crate) fn open_lane(
         last: Some(last),
     };
 
-    writes.put(
+    tx.writes.put(
         Table::Lanes,
         lane_key,
         &LaneRow {
@@ -716,21 +526,27 @@ pub(crate) fn open_lane(
             last: lane.last,
         },
     );
-    writes.put(Table::Quotas, key::text(open.collector()), &quota);
-    remember_opening(writes, open, &response);
+    tx.writes
+        .put(Table::Quotas, key::text(open.collector()), &quota);
+    remember_opening(tx.writes, open, &response);
 
     // Nodes that do not know the key's field drop it.
     let mut request = open.request.clone();
-    request.strip_later_fields(ledger.log.version);
+    request.strip_later_fields(tx.ledger.log.version);
     let named = &request.pseudonym_key;
-    pseudonym_keys::record_use(writes, collector.registration, named, ledger.log.next())?;
+    pseudonym_keys::record_use(
+        tx.writes,
+        collector.registration,
+        named,
+        tx.ledger.log.next(),
+    )?;
 
     let body = v1::LaneOpened {
         request: Some(request),
         epoch: response.epoch,
     };
-    ledger
+    tx.ledger
         .log
-        .append(writes, EntryDraft::of(Body::LaneOpened(body)));
+        .append(tx.writes, EntryDraft::of(Body::LaneOpened(body)));
     Ok(response)
 }

@@ -13,6 +13,7 @@
 //! verdict, so it ends without ALLOW.
 //! A self-test gets the findings of a real call, but changes nothing and is always denied.
 
+use crate::state::Tx;
 use proofline_proto::built_in::{
     AWAITS_CONFIRMATION, CONFIRMED_IN_AGENT, CONFIRMED_WITH_PASSKEY, NOT_READ_BY_TOOL_MAPS,
     OTHER_TENANT_KEYS, PAID_ABOVE_AUTHORIZATION, RECORDS_UNKNOWN, SELF_TEST, SESSION_MISMATCH,
@@ -53,8 +54,7 @@ pub(super) const MORE_FINDINGS: &str = "built-in/more-findings";
 /// Decides on the next event. `agent` is the event's or its session's; `cover` holds the
 /// containments that cover the event. A rule's containment applies from the very next event.
 pub(crate) fn decide(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     event: &v1::Event,
     agent: &str,
     cover: &Coverage,
@@ -63,17 +63,17 @@ pub(crate) fn decide(
     let mut builder = DecisionBuilder {
         event,
         agent,
-        index: ledger.log.next(),
+        index: tx.ledger.log.next(),
         findings: Vec::new(),
         verdict: Verdict::Allow,
         approval_index: 0,
     };
-    builder.apply_built_in(ledger, cover, observed);
+    builder.apply_built_in(tx.ledger, cover, observed);
 
     let first = observed.first.as_ref();
     let can_be_stopped = first.is_some_and(|first| first.can_be_stopped);
     let action_digest = match first.and_then(|first| first.decision.as_ref()) {
-        None => builder.apply_rules(ledger, writes, observed, |_| true)?,
+        None => builder.apply_rules(tx, observed, |_| true)?,
         // The call has not run yet, so a rule that did not fire on the first report may still stop
         // it. An alert would stop nothing.
         Some(earlier) if can_be_stopped => {
@@ -85,14 +85,14 @@ pub(crate) fn decide(
                         .iter()
                         .all(|known| known.rule_id != fired.rule.id)
             };
-            builder.apply_rules(ledger, writes, observed, is_new)?
+            builder.apply_rules(tx, observed, is_new)?
         }
         Some(earlier) => {
             builder.reuse(earlier);
             None
         }
     };
-    builder.bound_findings(ledger.log.version);
+    builder.bound_findings(tx.ledger.log.version);
     if is_self_test(event) {
         builder.close_self_test();
     }
@@ -112,7 +112,7 @@ pub(crate) fn decide(
             && first.is_none_or(|first| first.decision.is_none());
         let scope = observed
             .covering_approval
-            .filter(|_| is_newly_allowed && needs_scope(ledger, observed));
+            .filter(|_| is_newly_allowed && needs_scope(tx.ledger, observed));
         relations.approval_index = scope.unwrap_or(builder.approval_index);
         relations.by_scope = scope.is_some();
         relations.lifts_hold =
@@ -120,7 +120,7 @@ pub(crate) fn decide(
     }
 
     Ok(v1::Decision {
-        exceptions_digest: exceptions::digest_for(writes, &event.tenant_id, &builder.findings)?,
+        exceptions_digest: exceptions::digest_for(tx.writes, &event.tenant_id, &builder.findings)?,
         relations,
         verdict: verdict.into(),
         findings: builder.findings,
@@ -328,12 +328,11 @@ impl DecisionBuilder<'_> {
     /// action digest if the action needs an approval.
     fn apply_rules(
         &mut self,
-        ledger: &mut Ledger,
-        writes: &mut WriteSet<'_>,
+        tx: &mut Tx<'_, '_>,
         observed: &Observation<'_>,
         is_relevant: impl Fn(&RuleMatch) -> bool,
     ) -> Result<Option<Hash>, StoreFault> {
-        let Some(rules) = &ledger.rules else {
+        let Some(rules) = &tx.ledger.rules else {
             return Ok(None);
         };
 
@@ -344,7 +343,7 @@ impl DecisionBuilder<'_> {
 
         // The matches own their rules, because a containment needs the ledger mutably.
         let matches: Vec<RuleMatch> = rules
-            .fired_at(input, ledger.log.now())
+            .fired_at(input, tx.ledger.log.now())
             .iter()
             .map(RuleMatch::of)
             .filter(is_relevant)
@@ -392,8 +391,7 @@ impl DecisionBuilder<'_> {
                 && !is_self_test(self.event)
                 && let Some(contain) = self.contained_by(&fired.rule, action)
             {
-                finding.containment_id =
-                    containment::by_rule(ledger, writes, &contain, self.index)?;
+                finding.containment_id = containment::by_rule(tx, &contain, self.index)?;
             }
             self.findings.push(finding);
         }
@@ -403,11 +401,12 @@ impl DecisionBuilder<'_> {
         if has_matches {
             let facts = observed.encoded();
             if facts.len() <= FACTS_KEPT_BYTES_MAX {
-                writes.put_bytes(Table::DecisionFacts, key::entry(self.index), facts);
+                tx.writes
+                    .put_bytes(Table::DecisionFacts, key::entry(self.index), facts);
             }
         }
 
-        self.approve(ledger, writes, to_approve, approver)
+        self.approve(tx.ledger, tx.writes, to_approve, approver)
     }
 
     /// Requests an approval, or consumes one if nothing else blocks the event. `rules` has the id

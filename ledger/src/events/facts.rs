@@ -45,6 +45,7 @@ mod repeats;
 mod session;
 mod settle;
 
+use crate::state::Tx;
 use proofline_proto::units::{HOUR_NS, SECOND_NS};
 use proofline_proto::{feature::Feature, v1};
 use prost::Message as _;
@@ -69,7 +70,7 @@ use crate::storage::fact_rows::{AgentCounts, TrackedRow};
 use crate::storage::key::{self, RowKey};
 use crate::storage::sets::Set;
 use crate::storage::store::{StoreFault, Table};
-use crate::storage::writes::{RowHandle, WriteSet};
+use crate::storage::writes::RowHandle;
 
 /// An event, its facts, and the rows that it changes once its verdict is known.
 #[derive(Debug)]
@@ -131,14 +132,13 @@ impl Observation<'_> {
 /// Computes the facts of the next event. `agent` is empty if neither the event nor its session
 /// names one.
 pub(crate) fn observe<'a>(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     event: &'a v1::Event,
     agent: &str,
     slot: Option<Slot>,
 ) -> Result<Observation<'a>, StoreFault> {
-    let version = ledger.log.version;
-    let committed = ledger.log.now();
+    let version = tx.ledger.log.version;
+    let committed = tx.ledger.log.now();
     let now = evaluation_time(event, committed);
     let tenant = facts_tenant(event);
 
@@ -146,25 +146,25 @@ pub(crate) fn observe<'a>(
     let session_id = event.session.as_ref().map_or("", |it| &it.session_id);
     let session_key = key::scoped(&tenant, session_id);
     let session_scope = match slot {
-        Some(_) => session::open_scope(&ledger.log, writes, &session_key, 0)?,
+        Some(_) => session::open_scope(&tx.ledger.log, tx.writes, &session_key, 0)?,
         None => session_key,
     };
     let own = (&*tenant, &session_scope[..]);
-    let mut intent = intents::of_outcome(ledger, writes, event, own)?;
-    let first = calls::first_report(ledger, writes, event, own, intent.as_ref())?;
+    let mut intent = intents::of_outcome(tx.ledger, tx.writes, event, own)?;
+    let first = calls::first_report(tx.ledger, tx.writes, event, own, intent.as_ref())?;
     let mut totals = None;
     if let Some(intent) = &mut intent
         && slot.is_some()
         && Feature::WholeCallCounters.is_in(version)
     {
-        let row = CallTotalsRow::open(ledger, writes, own, intent.resolves())?;
+        let row = CallTotalsRow::open(tx.ledger, tx.writes, own, intent.resolves())?;
         intent.was_blocked |= row.is_blocked();
         totals = Some((row, intent.index));
     }
 
     let act = summarize(event, intent.as_ref(), first.as_ref(), version);
     let increase = match totals.filter(|_| !is_self_test(event)) {
-        Some((row, named)) => row.add_outcome(writes, named, event, &act),
+        Some((row, named)) => row.add_outcome(tx.writes, named, event, &act),
         None => Increase::of_event(&act),
     };
     let has_relations = Feature::Relations.is_in(version);
@@ -177,34 +177,37 @@ pub(crate) fn observe<'a>(
     };
 
     // 2. The event itself.
-    let mut facts = recycled_facts(ledger);
+    let mut facts = recycled_facts(tx.ledger);
     event_fields::fill(&mut facts, event, &act, agent, now);
     event_fields::fill_outcome(&mut facts, event, intent.as_ref(), version);
     facts.observed_gap_s = event.observed_unix_ns.abs_diff(committed.0) / SECOND_NS;
 
     if Feature::PersonFacts.is_in(version) {
-        let bound = slot.and_then(|slot| ledger.sessions.at(slot)?.initiator());
+        let bound = slot.and_then(|slot| tx.ledger.sessions.at(slot)?.initiator());
         event_fields::fill_person(&mut facts, event, bound);
     }
 
     // 3. The rows of its session and agent.
-    let mut session = SessionState::open(ledger, writes, event, (&tenant, agent), slot, now)?;
-    let mut context = SessionContext::bind(ledger, writes, event, &tenant, session.as_mut())?;
+    let mut session = SessionState::open(tx, event, (&tenant, agent), slot, now)?;
+    let mut context = SessionContext::bind(tx, event, &tenant, session.as_mut())?;
     let scope = key::scoped(&tenant, agent);
     let mut agent_counts = None;
     let mut agent_row = None;
     if !agent.is_empty() {
-        agent_counts = Some(AgentCounts::open(writes, &scope, now)?);
-        agent_row = Some(writes.find(Table::Agents, &key::scoped(&event.tenant_id, agent))?);
+        agent_counts = Some(AgentCounts::open(tx.writes, &scope, now)?);
+        agent_row = Some(
+            tx.writes
+                .find(Table::Agents, &key::scoped(&event.tenant_id, agent))?,
+        );
     }
 
     // 4. What it accesses.
-    let tool = accesses::called_tool(writes, &facts);
+    let tool = accesses::called_tool(tx.writes, &facts);
     let mut writer = None;
     let tracker = AccessTracker {
-        index: ledger.log.next(),
+        index: tx.ledger.log.next(),
         writer: &mut writer,
-        writes,
+        writes: tx.writes,
         event,
         tenant: &tenant,
         act: &act,
@@ -226,13 +229,22 @@ pub(crate) fn observe<'a>(
         .as_ref()
         .map_or(&[][..], |session| &session.ancestors);
     let agent_state = agent_row
-        .map(|row| authority::agent(writes, event, (agent, row), ancestors, version, &mut facts))
+        .map(|row| {
+            authority::agent(
+                tx.writes,
+                event,
+                (agent, row),
+                ancestors,
+                version,
+                &mut facts,
+            )
+        })
         .transpose()?;
 
     // 6. The counters, and the facts that earlier apply versions leave unset.
     match &mut session {
         Some(session) => session.count(
-            writes,
+            tx.writes,
             event,
             (&act, &increase),
             context.named_purpose,
@@ -242,7 +254,7 @@ pub(crate) fn observe<'a>(
     }
     let mut covering_approval = None;
     if Feature::ApprovalScopes.is_in(version) {
-        covering_approval = authority::approval_covers(writes, event, agent, &scope, now)?;
+        covering_approval = authority::approval_covers(tx.writes, event, agent, &scope, now)?;
         facts.approval_covers = Some(covering_approval.is_some());
         facts.history = Some(event.history);
         session::count_recent(session.as_mut(), event, &mut facts);
@@ -252,12 +264,12 @@ pub(crate) fn observe<'a>(
     event_fields::fill_outline(&mut facts, event);
     event_fields::apply_unseen_text(&mut facts, event);
     if Feature::ChosenScopes.is_in(version) && act.is_intent {
-        let chosen = authority::scope_covers(writes, event, &scope, now)?;
+        let chosen = authority::scope_covers(tx.writes, event, &scope, now)?;
         facts.scope_covers = Some(chosen.is_some());
         covering_approval = chosen.or(covering_approval);
     }
     if Feature::UnknownFacts.is_in(version) {
-        facts.purpose_unknown = Some(context.has_unknown_purpose(writes, &event.tenant_id)?);
+        facts.purpose_unknown = Some(context.has_unknown_purpose(tx.writes, &event.tenant_id)?);
         session::track_uncounted(session.as_mut(), event, &act, &mut facts);
     }
     if let Some(row) = &mut agent_counts {
@@ -314,7 +326,7 @@ pub(crate) fn observe<'a>(
             purposes,
             writer,
         };
-        observation.relate(ledger, writes, sources)?;
+        observation.relate(tx, sources)?;
     }
     Ok(observation)
 }

@@ -3,6 +3,7 @@
 //! The claim is about the lane that signs it, and so about one tenant. The first report of a
 //! collector about a log is listed, and sends a notice.
 
+use crate::state::Tx;
 use proofline_proto::{logs, v1};
 use prost::Message as _;
 use v1::entry_core::Body;
@@ -51,13 +52,12 @@ pub(crate) fn is_possible(
 /// Lists the report in the next entry and notifies the tenant's webhooks, unless the collector has
 /// reported on that log before.
 pub(crate) fn record(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     event: &v1::Event,
     (collector_id, log): (&str, u32),
 ) -> Result<(), StoreFault> {
     let tenant = event.tenant_id.as_str();
-    let index = ledger.log.next().0;
+    let index = tx.ledger.log.next().0;
 
     let reporter = lists::session(tenant, collector_id);
     let reported = ListPosition {
@@ -66,10 +66,10 @@ pub(crate) fn record(
         state: ListState::Open,
         number: log.into(),
     };
-    if writes.bytes(Table::Listed, &reported.key())?.is_some() {
+    if tx.writes.bytes(Table::Listed, &reported.key())?.is_some() {
         return Ok(());
     }
-    reported.enter(writes, &index.to_be_bytes());
+    reported.enter(tx.writes, &index.to_be_bytes());
 
     let row = v1::RecordedLossReport {
         log,
@@ -85,11 +85,11 @@ pub(crate) fn record(
             state: ListState::Open,
             number: index,
         }
-        .enter(writes, &row);
+        .enter(tx.writes, &row);
     }
 
     let description = format!(
         "Collector {collector_id} reports that log {log} lost events which it had acknowledged"
     );
-    notices::enqueue_for_all(ledger, writes, event, RULE, &description)
+    notices::enqueue_for_all(tx, event, RULE, &description)
 }

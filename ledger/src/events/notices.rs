@@ -3,6 +3,7 @@
 //! They report new approval requests, and findings at or above an outlet's severity. Events
 //! recorded long after they happened send no notice, and each rule is reported once per session.
 
+use crate::state::Tx;
 use std::cmp::Reverse;
 
 use proofline_proto::{feature::Feature, v1};
@@ -23,15 +24,14 @@ use crate::storage::writes::WriteSet;
 
 /// Enqueues the notices for the decision in the next entry.
 pub(crate) fn enqueue(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     event: &v1::Event,
     agent: &str,
     decision: &v1::Decision,
 ) -> Result<(), StoreFault> {
-    let is_late = event.history || age_ns(event, ledger.log.now()) > OBSERVED_GAP_MAX_NS;
+    let is_late = event.history || age_ns(event, tx.ledger.log.now()) > OBSERVED_GAP_MAX_NS;
     // A call's findings are sent with its first report only.
-    if !Feature::Notices.is_in(ledger.log.version)
+    if !Feature::Notices.is_in(tx.ledger.log.version)
         || decision.findings.is_empty()
         || decision.same_call_as != 0
         || is_late
@@ -40,7 +40,7 @@ pub(crate) fn enqueue(
         return Ok(());
     }
 
-    let listeners = listeners(ledger, writes)?;
+    let listeners = listeners(tx.ledger, tx.writes)?;
     let listeners: Vec<&NoticeSubscriber> = listeners
         .iter()
         .filter(|listener| listener.hears_of(&event.tenant_id))
@@ -49,24 +49,24 @@ pub(crate) fn enqueue(
         return Ok(());
     }
 
-    let index = ledger.log.next();
+    let index = tx.ledger.log.next();
     let awaits_approval = listeners.iter().any(|listener| listener.approvals)
-        && approvals::began_to_wait(writes, event, &decision.action_digest, index)?;
-    let found = new_findings(writes, event, decision, &listeners)?;
+        && approvals::began_to_wait(tx.writes, event, &decision.action_digest, index)?;
+    let found = new_findings(tx.writes, event, decision, &listeners)?;
 
     // A listener gets at most one notice for an event, and an approval request comes before a
     // finding.
     for listener in listeners {
         let (kind, finding) = match found.iter().find(|finding| listener.wants(finding)) {
             _ if awaits_approval && listener.approvals => {
-                let holding = holding_finding(ledger, decision);
+                let holding = holding_finding(tx.ledger, decision);
                 (SignalKind::ApprovalWaits, holding.or(gravest(decision)))
             }
             Some(finding) => (SignalKind::Finding, Some(*finding)),
             None => continue,
         };
-        let signal = signal(ledger, writes, event, agent, (kind, finding))?;
-        put(ledger, writes, &listener.outlet_id, 0, signal)?;
+        let signal = signal(tx.ledger, tx.writes, event, agent, (kind, finding))?;
+        put(tx, &listener.outlet_id, 0, signal)?;
     }
 
     Ok(())
@@ -75,8 +75,7 @@ pub(crate) fn enqueue(
 /// Enqueues a built-in finding of the next entry for every webhook of its tenant, whatever the
 /// webhook subscribes to.
 pub(crate) fn enqueue_for_all(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     event: &v1::Event,
     rule_id: &str,
     description: &str,
@@ -87,8 +86,8 @@ pub(crate) fn enqueue_for_all(
         ..Default::default()
     };
     let signal = signal(
-        ledger,
-        writes,
+        tx.ledger,
+        tx.writes,
         event,
         "",
         (SignalKind::Finding, Some(&finding)),
@@ -98,7 +97,7 @@ pub(crate) fn enqueue_for_all(
         rule_description: shortened(description),
         ..signal
     };
-    outbox::put_for_all_webhooks(ledger, writes, &event.tenant_id, &signal)
+    outbox::put_for_all_webhooks(tx, &event.tenant_id, &signal)
 }
 
 /// Returns the subscribed findings that are new in the session, most severe first, and marks them

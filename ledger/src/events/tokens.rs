@@ -4,6 +4,7 @@
 //! many reports or retries it has. A shell call is the exception: its programs ask while it runs, and
 //! each gets a new token.
 
+use crate::state::Tx;
 use proofline_proto::v1::{self, TokenRefusal, Verdict, event::Body};
 use proofline_proto::{feature::Feature, units::SECOND_NS};
 
@@ -19,8 +20,7 @@ use crate::storage::writes::WriteSet;
 
 /// Answers the token request of an allowed intent.
 pub(super) fn grant(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     (collector_id, event): (&str, &v1::Event),
     decision: &v1::Decision,
     observed: &Observation<'_>,
@@ -35,20 +35,25 @@ pub(super) fn grant(
     let first = observed.first.as_ref();
     let is_running = first.is_some_and(|first| first.is_permitted_request);
     let earlier = first.and_then(|first| first.token.as_ref());
-    let grant = if let Some(refusal) = refusal_by_rules(ledger, request, decision) {
+    let grant = if let Some(refusal) = refusal_by_rules(tx.ledger, request, decision) {
         refused(refusal)
-    } else if !token_keys::is_registered(writes, &event.tenant_id, collector_id, &request.key_id)? {
+    } else if !token_keys::is_registered(
+        tx.writes,
+        &event.tenant_id,
+        collector_id,
+        &request.key_id,
+    )? {
         refused(TokenRefusal::UnknownKey)
-    } else if is_for_shell_token(event, ledger.log.version) && !is_running {
+    } else if is_for_shell_token(event, tx.ledger.log.version) && !is_running {
         refused(TokenRefusal::Expired)
-    } else if let Some(refusal) = refusal_to_continue(ledger, writes, observed)? {
+    } else if let Some(refusal) = refusal_to_continue(tx.ledger, tx.writes, observed)? {
         refused(refusal)
     } else if let Some(earlier) = earlier {
-        repeated(ledger, writes, event, request, earlier)?
+        repeated(tx.ledger, tx.writes, event, request, earlier)?
     } else {
-        let grant = new_grant(ledger, event, request, decision);
-        if Feature::RunningCalls.is_in(ledger.log.version) {
-            live_tokens::add(writes, &event.tenant_id, &grant)?;
+        let grant = new_grant(tx.ledger, event, request, decision);
+        if Feature::RunningCalls.is_in(tx.ledger.log.version) {
+            live_tokens::add(tx.writes, &event.tenant_id, &grant)?;
         }
         grant
     };

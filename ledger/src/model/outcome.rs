@@ -1,9 +1,8 @@
 //! What an outcome says about its call.
 
+pub use proofline_format::EXIT_CODE;
 use proofline_proto::v1;
 
-/// Begins the error type of a command that ran and did not succeed, as in `exit_code_2`.
-pub const EXIT_CODE: &str = "exit_code_";
 /// The error type of a result that reached the agent, and that its collector could not read.
 pub const UNREADABLE_RESULT: &str = "unreadable_result";
 

@@ -399,31 +399,53 @@ fn roles_are_granted_per_tenant_and_revoked() {
 fn genesis_one_person_controls_is_refused() {
     use proofline_ledger::Outcome;
     use proofline_proto::peer::item::Item;
-    let refused = |change: fn(&mut v1::Genesis)| {
+    let refusal = |change: fn(&mut v1::Genesis)| {
         let mut genesis = genesis();
         change(&mut genesis);
-        matches!(
-            World::empty().apply(Item::Genesis(genesis)),
-            Outcome::Refused(_)
-        )
+        match World::empty().apply(Item::Genesis(genesis)) {
+            Outcome::Refused(refusal) => refusal,
+            other => panic!("{other:?}"),
+        }
     };
-    assert!(refused(|it| it.operators.truncate(1)));
-    assert!(refused(
-        |it| it.operators[1].public_key = it.operators[0].public_key.clone()
+    let malformed = |change, reason| {
+        let refusal = refusal(change);
+        assert!(
+            matches!(refusal, Refusal::Malformed(text) if text.contains(reason)),
+            "{refusal:?}"
+        );
+    };
+
+    assert!(matches!(
+        refusal(|it| it.operators.truncate(1)),
+        Refusal::LastRegistrars
     ));
-    assert!(refused(
-        |it| it.operators[1].operator_id = it.operators[0].operator_id.clone()
+    assert!(matches!(
+        refusal(|it| it.operators[1].public_key = it.operators[0].public_key.clone()),
+        Refusal::KeyInUse(_)
     ));
-    assert!(refused(|it| it.nodes[1].node_id = it.nodes[0].node_id));
-    assert!(refused(|it| it.nodes.clear()));
-    assert!(refused(
-        |it| it.log_public_key = it.nodes[0].public_key.clone()
+    assert!(matches!(
+        refusal(|it| it.log_public_key = it.nodes[0].public_key.clone()),
+        Refusal::KeyInUse(_)
     ));
-    assert!(refused(|it| it.origin = "has space".to_owned()));
-    assert!(refused(|it| it.apply_version = 0));
-    assert!(refused(
-        |it| it.apply_version = proofline_ledger::limits::APPLY_VERSION + 1
+    malformed(
+        |it| it.operators[1].operator_id = it.operators[0].operator_id.clone(),
+        "share an id",
+    );
+    malformed(
+        |it| it.nodes[1].node_id = it.nodes[0].node_id,
+        "share an id",
+    );
+    malformed(|it| it.nodes.clear(), "names no node");
+    malformed(|it| it.origin = "has space".to_owned(), "the origin");
+    assert!(matches!(
+        refusal(|it| it.apply_version = 0),
+        Refusal::UnknownVersion { .. }
     ));
+    assert!(matches!(
+        refusal(|it| it.apply_version = proofline_ledger::limits::APPLY_VERSION + 1),
+        Refusal::UnknownVersion { .. }
+    ));
+
     let mut world = World::new();
     assert!(matches!(
         world.apply(Item::Genesis(genesis())),

@@ -986,47 +986,6 @@ fn open_ended_query_is_short_until_commitment() {
 }
 
 #[test]
-fn too_wide_answer_ends_with_an_error() {
-    let (mut world, mut collector) = World::with_collector();
-    let touches = |number: usize| {
-        let mut event = event("wide", "agent-1");
-        if let Some(v1::event::Body::ActionIntent(it)) = &mut event.body {
-            let uri = |of: usize| v1::Resource {
-                uri: format!("db:{}", number * 64 + of),
-                ..Default::default()
-            };
-            it.resources = (0..64).map(uri).collect();
-        }
-        event
-    };
-    for first in (0..1_600).step_by(100) {
-        collector
-            .append(&mut world, (first..first + 100).map(touches).collect())
-            .unwrap();
-    }
-    commit(&mut world);
-    let wide = question(
-        vec![start(Dimension::Session, "wide")],
-        LineageDirection::Down,
-        1,
-    );
-    let mut answer = Lineage::begin(&world.store, wide.clone(), under(&world, 100)).unwrap();
-    assert!(!answer.next_page(&mut || true).unwrap().unwrap().last);
-    let end =
-        std::iter::from_fn(|| answer.next_page(&mut || true).transpose()).find_map(Result::err);
-    assert!(matches!(end, Some(LineageFault::TooWide)), "{end:?}");
-    assert!(
-        answer.next_page(&mut || true).unwrap().is_none(),
-        "nothing comes behind it"
-    );
-    let narrow = v1::LineageQuestion {
-        kinds: vec![Dimension::Tool.into()],
-        ..wide
-    };
-    assert!(ask(&world, narrow, 1_000).unwrap().last().unwrap().last);
-}
-
-#[test]
 fn slow_page_can_be_cancelled() {
     let (mut world, mut collector) = World::with_collector();
     for _ in 0..30 {
@@ -1066,79 +1025,124 @@ fn slow_page_can_be_cancelled() {
     );
 }
 
-#[test]
-fn verifier_accepts_every_answer() {
-    let world = family();
-    let (dimensions, mut asked) = (
-        [
-            Dimension::Session,
-            Dimension::Credential,
-            Dimension::Resource,
-            Dimension::Agent,
-            Dimension::Principal,
-            Dimension::Tool,
-            Dimension::Collector,
-            Dimension::Server,
-        ],
-        0,
-    );
-    let values = [
-        "root",
-        "mid",
-        "leaf",
-        "other",
-        "far",
-        "cred",
-        "db:a",
-        "db:c",
-        "agent-1",
-        "gateway-1",
-        "nobody",
-    ];
-    let first = world.now - 20 * SECOND_NS;
-    for dimension in dimensions {
-        for value in values {
-            for direction in [
-                LineageDirection::Unspecified,
-                LineageDirection::Up,
-                LineageDirection::Down,
-                LineageDirection::Both,
-            ] {
-                for (depth, page_entries) in [(0, 100), (1, 2), (2, 1), (9, 3)] {
-                    let mut key = start(dimension, value);
-                    if dimension == Dimension::Collector {
-                        key.tenant_id.clear();
-                    }
-                    let base = question(vec![key], direction, depth);
-                    let windows = [
-                        base.clone(),
-                        v1::LineageQuestion {
-                            from_index: 4,
-                            to_index: 7,
-                            ..base.clone()
-                        },
-                        v1::LineageQuestion {
-                            from_unix_ns: first,
-                            to_unix_ns: world.now,
-                            ..base.clone()
-                        },
-                        v1::LineageQuestion {
-                            from_unix_ns: world.now,
-                            ..base.clone()
-                        },
-                        v1::LineageQuestion {
-                            starts: Vec::new(),
-                            from_unix_ns: first,
-                            ..base
-                        },
-                    ];
-                    for of in windows {
-                        ask(&world, of, page_entries).unwrap();
-                        asked += 1;
+mod slow {
+    use super::*;
+
+    #[test]
+    fn too_wide_answer_ends_with_an_error() {
+        let (mut world, mut collector) = World::with_collector();
+        let touches = |number: usize| {
+            let mut event = event("wide", "agent-1");
+            if let Some(v1::event::Body::ActionIntent(it)) = &mut event.body {
+                let uri = |of: usize| v1::Resource {
+                    uri: format!("db:{}", number * 64 + of),
+                    ..Default::default()
+                };
+                it.resources = (0..64).map(uri).collect();
+            }
+            event
+        };
+        for first in (0..1_600).step_by(100) {
+            collector
+                .append(&mut world, (first..first + 100).map(touches).collect())
+                .unwrap();
+        }
+        commit(&mut world);
+        let wide = question(
+            vec![start(Dimension::Session, "wide")],
+            LineageDirection::Down,
+            1,
+        );
+        let mut answer = Lineage::begin(&world.store, wide.clone(), under(&world, 100)).unwrap();
+        assert!(!answer.next_page(&mut || true).unwrap().unwrap().last);
+        let end =
+            std::iter::from_fn(|| answer.next_page(&mut || true).transpose()).find_map(Result::err);
+        assert!(matches!(end, Some(LineageFault::TooWide)), "{end:?}");
+        assert!(
+            answer.next_page(&mut || true).unwrap().is_none(),
+            "nothing comes behind it"
+        );
+        let narrow = v1::LineageQuestion {
+            kinds: vec![Dimension::Tool.into()],
+            ..wide
+        };
+        assert!(ask(&world, narrow, 1_000).unwrap().last().unwrap().last);
+    }
+
+    #[test]
+    fn verifier_accepts_every_answer() {
+        let world = family();
+        let (dimensions, mut asked) = (
+            [
+                Dimension::Session,
+                Dimension::Credential,
+                Dimension::Resource,
+                Dimension::Agent,
+                Dimension::Principal,
+                Dimension::Tool,
+                Dimension::Collector,
+                Dimension::Server,
+            ],
+            0,
+        );
+        let values = [
+            "root",
+            "mid",
+            "leaf",
+            "other",
+            "far",
+            "cred",
+            "db:a",
+            "db:c",
+            "agent-1",
+            "gateway-1",
+            "nobody",
+        ];
+        let first = world.now - 20 * SECOND_NS;
+        for dimension in dimensions {
+            for value in values {
+                for direction in [
+                    LineageDirection::Unspecified,
+                    LineageDirection::Up,
+                    LineageDirection::Down,
+                    LineageDirection::Both,
+                ] {
+                    for (depth, page_entries) in [(0, 100), (1, 2), (2, 1), (9, 3)] {
+                        let mut key = start(dimension, value);
+                        if dimension == Dimension::Collector {
+                            key.tenant_id.clear();
+                        }
+                        let base = question(vec![key], direction, depth);
+                        let windows = [
+                            base.clone(),
+                            v1::LineageQuestion {
+                                from_index: 4,
+                                to_index: 7,
+                                ..base.clone()
+                            },
+                            v1::LineageQuestion {
+                                from_unix_ns: first,
+                                to_unix_ns: world.now,
+                                ..base.clone()
+                            },
+                            v1::LineageQuestion {
+                                from_unix_ns: world.now,
+                                ..base.clone()
+                            },
+                            v1::LineageQuestion {
+                                starts: Vec::new(),
+                                from_unix_ns: first,
+                                ..base
+                            },
+                        ];
+                        for of in windows {
+                            ask(&world, of, page_entries).unwrap();
+                            asked += 1;
+                        }
                     }
                 }
             }
         }
+        println!("{asked} answers");
     }
-    println!("{asked} answers");
 }

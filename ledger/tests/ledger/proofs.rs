@@ -171,63 +171,6 @@ fn leaves(world: &World) -> Vec<Hash> {
 }
 
 #[test]
-fn log_paths_match_the_definition() {
-    let world = grown(7, 70_000);
-    let leaves = leaves(&world);
-    for size in [
-        1,
-        2,
-        3,
-        255,
-        256,
-        257,
-        511,
-        512,
-        513,
-        4_096,
-        65_535,
-        65_536,
-        65_537,
-        leaves.len(),
-    ] {
-        let at = &leaves[..size];
-        let mut tree = LogTree::new(&world.store, TreeSize(size as u64));
-        assert_eq!(
-            tree.root().unwrap(),
-            naive_root::<MemoisedLogHash>(at),
-            "size {size}"
-        );
-        for index in [0, 1, size / 3, size / 2, size - 1] {
-            let path = tree.inclusion_path(EntryIndex(index as u64)).unwrap();
-            if index < size {
-                assert_eq!(
-                    path.unwrap(),
-                    naive_path::<MemoisedLogHash>(at, index),
-                    "index {index} of {size}"
-                );
-            }
-        }
-        for first in [1, 2, size / 3, size / 2 + 1, size] {
-            if (1..=size).contains(&first) {
-                let path = tree
-                    .consistency_path(TreeSize(first as u64))
-                    .unwrap()
-                    .unwrap();
-                assert_eq!(
-                    path,
-                    naive_consistency::<MemoisedLogHash>(at, first, true),
-                    "{first} in {size}"
-                );
-            }
-        }
-    }
-    assert_eq!(
-        world.ledger.log_root(),
-        naive_root::<MemoisedLogHash>(&leaves)
-    );
-}
-
-#[test]
 fn every_small_tree_is_exact() {
     let world = grown(3, 300);
     let leaves = leaves(&world);
@@ -409,4 +352,65 @@ fn listings_page_through_everything_once() {
         listing::registrations(&world.store, "gateway-1", size).unwrap(),
         [EntryIndex(0), EntryIndex(1)]
     );
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn log_paths_match_the_definition() {
+        let world = grown(7, 70_000);
+        let leaves = leaves(&world);
+        for size in [
+            1,
+            2,
+            3,
+            255,
+            256,
+            257,
+            511,
+            512,
+            513,
+            4_096,
+            65_535,
+            65_536,
+            65_537,
+            leaves.len(),
+        ] {
+            let at = &leaves[..size];
+            let mut tree = LogTree::new(&world.store, TreeSize(size as u64));
+            assert_eq!(
+                tree.root().unwrap(),
+                naive_root::<MemoisedLogHash>(at),
+                "size {size}"
+            );
+            for index in [0, 1, size / 3, size / 2, size - 1] {
+                let path = tree.inclusion_path(EntryIndex(index as u64)).unwrap();
+                if index < size {
+                    assert_eq!(
+                        path.unwrap(),
+                        naive_path::<MemoisedLogHash>(at, index),
+                        "index {index} of {size}"
+                    );
+                }
+            }
+            for first in [1, 2, size / 3, size / 2 + 1, size] {
+                if (1..=size).contains(&first) {
+                    let path = tree
+                        .consistency_path(TreeSize(first as u64))
+                        .unwrap()
+                        .unwrap();
+                    assert_eq!(
+                        path,
+                        naive_consistency::<MemoisedLogHash>(at, first, true),
+                        "{first} in {size}"
+                    );
+                }
+            }
+        }
+        assert_eq!(
+            world.ledger.log_root(),
+            naive_root::<MemoisedLogHash>(&leaves)
+        );
+    }
 }

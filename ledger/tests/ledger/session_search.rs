@@ -204,22 +204,26 @@ fn filters_ignore_page_size_and_index_lag() {
     }
 }
 
-#[test]
-fn rare_filter_takes_one_page_common_completes() {
-    let (store, all) = interleaved(12_000, 12_000);
-    let store = indexed(store.clone(), listing::head(&store).unwrap().size);
-    assert!(all.len() > 5_000);
-    assert_eq!(
-        search(&store, &filter("", "", Verdict::StepUp), 100),
-        (Vec::new(), 1)
-    );
-    let rare = filter("", "", Verdict::Deny);
-    assert_eq!(search(&store, &rare, 1_000), (matching(&all, &rare), 1));
-    // No list has the entries yet, so every session is a candidate.
-    let (unindexed, all) = interleaved(8_000, 12_000);
-    let common = filter("agent-2", "", Verdict::Unspecified);
-    assert_eq!(
-        search(&unindexed, &common, 1_000).0,
-        matching(&all, &common)
-    );
+mod slow {
+    use super::*;
+
+    #[test]
+    fn rare_filter_takes_one_page_common_completes() {
+        let (store, all) = interleaved(12_000, 12_000);
+        let store = indexed(store.clone(), listing::head(&store).unwrap().size);
+        assert!(all.len() > 5_000);
+        assert_eq!(
+            search(&store, &filter("", "", Verdict::StepUp), 100),
+            (Vec::new(), 1)
+        );
+        let rare = filter("", "", Verdict::Deny);
+        assert_eq!(search(&store, &rare, 1_000), (matching(&all, &rare), 1));
+        // No list has the entries yet, so every session is a candidate.
+        let (unindexed, all) = interleaved(8_000, 12_000);
+        let common = filter("agent-2", "", Verdict::Unspecified);
+        assert_eq!(
+            search(&unindexed, &common, 1_000).0,
+            matching(&all, &common)
+        );
+    }
 }

@@ -132,7 +132,7 @@ fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     })?;
 
     // A console may name the person for whom it calls.
-    let Some(named) = request.metadata().get_bin(proofline_proto::console::READER) else {
+    let Some(named) = request.metadata().get_bin(proofline_util::console::READER) else {
         return Ok(caller);
     };
     let encoded = named

@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proofline_proto::durable;
+use proofline_util::durable;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;

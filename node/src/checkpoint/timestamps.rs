@@ -138,7 +138,7 @@ impl TimestampsEntry {
 }
 
 fn read_roots(path: PathBuf) -> Result<TimestampRoots, TimestampConfigError> {
-    match proofline_proto::text_file::read_evidence(&path) {
+    match proofline_text::text_file::read_evidence(&path) {
         Ok(file) => {
             TimestampRoots::parse(&file).map_err(|error| TimestampConfigError::Roots(path, error))
         }

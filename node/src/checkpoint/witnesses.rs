@@ -15,7 +15,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proofline_ledger::{Endpoint, LogTree, Scheme, StoreFault, TreeSize, signed};
-use proofline_proto::backoff::Backoff;
+use proofline_util::backoff::Backoff;
 use proofline_verifier::{
     KeyError, NoteSignature, SignatureType, SignedNote, VerifierKey, cosignature_signed_bytes,
 };

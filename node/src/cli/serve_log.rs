@@ -10,7 +10,8 @@ use std::{
 use futures::future::{self, Either};
 use proofline_backup::Address;
 use proofline_ledger::{Divergence, Replay};
-use proofline_proto::{logs, text_file::read_text, v1};
+use proofline_proto::{logs, v1};
+use proofline_text::text_file::read_text;
 use serde::Deserialize;
 use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};

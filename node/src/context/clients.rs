@@ -8,10 +8,8 @@ use std::{
 };
 
 use proofline_ledger::{StoreFault, listing};
-use proofline_proto::{
-    user_agent,
-    v1::{ClientStatus, Role},
-};
+use proofline_proto::v1::{ClientStatus, Role};
+use proofline_util::user_agent;
 use tokio_util::sync::CancellationToken;
 
 use super::NodeContext;

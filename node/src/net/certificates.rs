@@ -15,10 +15,8 @@ use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, MutexGuard};
-use proofline_proto::{
-    durable,
-    v1::{Certificate, EndingCertificate},
-};
+use proofline_proto::v1::{Certificate, EndingCertificate};
+use proofline_util::durable;
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 

@@ -1,8 +1,8 @@
 //! The announcement of the answer to an approval request.
 
 use proofline_ledger::QueuedMessage;
-use proofline_proto::console::ConsoleLinks;
 use proofline_proto::v1::{Event, ResolveApproval, SignedCommand, Verdict};
+use proofline_util::console::ConsoleLinks;
 use proofline_verifier::{escape, rfc3339_of_nanoseconds};
 use serde::Serialize;
 

@@ -179,7 +179,7 @@ impl KeyDirectory<'_> {
         if fs::metadata(&path).map_err(failed)?.len() > FILE_BYTES_MAX {
             return Err(format!("{name} is too long"));
         }
-        proofline_proto::text_file::read_text(&path)
+        proofline_text::text_file::read_text(&path)
             .map(Zeroizing::new)
             .map_err(failed)
     }

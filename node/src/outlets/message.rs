@@ -1,11 +1,11 @@
 //! Builds an outgoing message from the log and this node's files, anew for each attempt.
 
 use proofline_ledger::{EntryIndex, QueuedMessage, Store, StoreFault, outlets};
-use proofline_proto::console::ConsoleLinks;
 use proofline_proto::v1::{
     Containment, Decision, Event, Outlet, SharedSignals, SignalKind, SignedCommand, WebhookFormat,
     command::Action, entry_core::Body, outlet::Kind,
 };
+use proofline_util::console::ConsoleLinks;
 use thiserror::Error;
 
 use super::{

@@ -3,7 +3,8 @@
 
 use proofline_ledger::{QueuedMessage, limits::APPROVAL_WAITS_NS};
 use proofline_proto::v1::{ActionIntent, ActionVerb, Decision, Event, SignalKind, event::Body};
-use proofline_proto::{console::ConsoleLinks, shell::quote};
+use proofline_text::shell::quote;
+use proofline_util::console::ConsoleLinks;
 use proofline_verifier::{built_in_description, escape, rfc3339_of_nanoseconds};
 use serde::Serialize;
 

@@ -2,8 +2,8 @@
 //! did not mean to sign.
 
 use proofline_ledger::{QueuedMessage, passkey_tenant};
-use proofline_proto::console::ConsoleLinks;
 use proofline_proto::v1::{SignedCommand, Verdict, command::Action};
+use proofline_util::console::ConsoleLinks;
 use proofline_verifier::rfc3339_of_nanoseconds;
 use serde::Serialize;
 

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use proofline_proto::{
-    backoff::Backoff,
-    v1::{Outlet, WebhookFormat, outlet::Kind},
-};
+use proofline_proto::v1::{Outlet, WebhookFormat, outlet::Kind};
+use proofline_util::backoff::Backoff;
 use serde::Deserialize;
 
 use crate::net::http_client::{HttpError, HttpResponse};

@@ -3,11 +3,11 @@
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use proofline_ledger::QueuedMessage;
-use proofline_proto::console::ConsoleLinks;
 use proofline_proto::v1::{
     Containment, SharedSignals, Signal, SignalKind, SigningAlgorithm, SubjectForm, Target,
     TargetKind,
 };
+use proofline_util::console::ConsoleLinks;
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
 use super::keys::OutletKey;

@@ -3,8 +3,8 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use ed25519_dalek::Signer as _;
 use proofline_ledger::QueuedMessage;
-use proofline_proto::console::ConsoleLinks;
 use proofline_proto::v1::{Containment, ContainmentAction, ContainmentChange, Target, TargetKind};
+use proofline_util::console::ConsoleLinks;
 use ring::{digest, hmac};
 use serde::Serialize;
 

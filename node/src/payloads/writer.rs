@@ -15,7 +15,8 @@ use std::{
 
 use arc_swap::ArcSwap;
 use proofline_ledger::listing;
-use proofline_proto::{clock, content::PAYLOAD_BATCH_MAX, v1};
+use proofline_proto::{content::PAYLOAD_BATCH_MAX, v1};
+use proofline_util::clock;
 use tokio::sync::{
     OwnedSemaphorePermit, Semaphore, mpsc, mpsc::error::TryRecvError, oneshot, watch,
 };

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use itertools::Itertools as _;
-use proofline_proto::durable;
+use proofline_util::durable;
 
 use super::NodeError;
 use crate::{

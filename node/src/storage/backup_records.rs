@@ -10,7 +10,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proofline_proto::{durable, v1::BackupRecord};
+use proofline_proto::v1::BackupRecord;
+use proofline_util::durable;
 use tokio::sync::watch;
 
 const RECORDS_MAX: usize = 16;

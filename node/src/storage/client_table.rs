@@ -12,10 +12,10 @@ use std::{
 
 use parking_lot::Mutex;
 use proofline_proto::{
-    durable,
     units::DAY_NS,
     v1::{ClientStatus, ClusterStatusResponse},
 };
+use proofline_util::durable;
 use prost::Message as _;
 
 /// The rows that were silent longest make room for others.

@@ -25,7 +25,7 @@ use std::{
     sync::Arc,
 };
 
-use proofline_proto::durable;
+use proofline_util::durable;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 

@@ -22,7 +22,7 @@ use arc_swap::ArcSwap;
 use http::HeaderMap;
 use itertools::Itertools as _;
 use parking_lot::Mutex;
-use proofline_proto::durable;
+use proofline_util::durable;
 use tonic::{
     Request,
     metadata::{Ascii, MetadataMap, MetadataValue},

@@ -10,7 +10,8 @@ use std::{
 
 use parking_lot::Mutex;
 use proofline_ledger::{Hash, TreeSize};
-use proofline_proto::{durable, v1};
+use proofline_proto::v1;
+use proofline_util::durable;
 use serde::{Deserialize, Serialize};
 
 use super::signed_tree::{SignedTree, SignedTreeError};

@@ -8,7 +8,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proofline_proto::{durable, v1::BackupContent};
+use proofline_proto::v1::BackupContent;
+use proofline_util::durable;
 
 /// A finished run. Of two reports of one run, the one that knows its content is the greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -12,7 +12,7 @@ use ed25519_dalek::{
     Signer as _, SigningKey,
     pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _, KeypairBytes},
 };
-use proofline_proto::durable;
+use proofline_util::durable;
 use proofline_verifier::{
     Checkpoint, KeyName, LogHash, NoteSignature, SignatureType, SignedNote, TreeHash as _,
     TreeSize, VerifierKey,

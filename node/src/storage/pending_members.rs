@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proofline_proto::durable;
+use proofline_util::durable;
 
 use crate::member::Member;
 

@@ -14,10 +14,10 @@ use ed25519_dalek::{
     pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _},
 };
 use proofline_proto::{
-    durable,
     peer::{GetSharedKeysRequest, GetSharedKeysResponse, SharedFile},
     v1::NodeKey,
 };
+use proofline_util::durable;
 use thiserror::Error;
 use zeroize::Zeroizing;
 

@@ -13,7 +13,7 @@ use std::{
 };
 
 use proofline_ledger::{Hash, LogHash, TreeHash as _, TreeSize};
-use proofline_proto::durable;
+use proofline_util::durable;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 

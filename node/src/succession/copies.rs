@@ -6,7 +6,8 @@
 
 use std::{collections::BTreeSet, error::Error, time::Duration};
 
-use proofline_proto::{backoff::Backoff, v1};
+use proofline_proto::v1;
+use proofline_util::backoff::Backoff;
 use tokio::task::spawn_blocking;
 use tokio_stream::StreamExt as _;
 use tonic::Status;

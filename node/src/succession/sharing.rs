@@ -21,7 +21,8 @@ use std::{
 };
 
 use proofline_ledger::listing;
-use proofline_proto::{backoff::Backoff, durable, logs, v1};
+use proofline_proto::{logs, v1};
+use proofline_util::{backoff::Backoff, durable};
 use tokio::task::spawn_blocking;
 
 use crate::{

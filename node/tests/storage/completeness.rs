@@ -514,43 +514,6 @@ async fn catch_up_saves_progress_serves_no_stale_map() {
     assert_eq!(indexed_commitment(&*state).unwrap(), Some(commitments[129]));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn long_log_is_indexed_before_first_commitment() {
-    let mut voter = Voter::start(1).await;
-    initialize(&voter.node, &[&voter.node]).await;
-    leader(&[&voter.node]).await;
-    write(&voter.node, vec![Item::Genesis(genesis())]).await;
-    write(&voter.node, vec![registration(), opening()]).await;
-    let mut previous = BatchDigest::NONE;
-    for sequence in 1..=50 {
-        // No events, so the ledger rejects them: each carries the key of its collector.
-        let (item, digest) = batch(sequence, &previous, vec![b"x".to_vec(); 4_096]);
-        previous = digest;
-        write(&voter.node, vec![item]).await;
-    }
-    let mut proposals = voter.proposals.take().unwrap();
-    voter.leadership.send_replace(Leadership::Here);
-    voter.index();
-    let gathered = tokio::time::timeout(TIMEOUT, proposals.group())
-        .await
-        .expect("it proposes")
-        .unwrap();
-    let Some(Item::Commitment(commitment)) = gathered.items[0].item.clone() else {
-        panic!("{:?}", gathered.items)
-    };
-    let state = voter.node.store.view();
-    let size = listing::head(&*state).unwrap().size;
-    let mut index = KeyIndex::open(&*state).unwrap();
-    while index.size() < size {
-        index.advance(&*state, size).unwrap();
-    }
-    assert_eq!(
-        (commitment.size, commitment.map_root),
-        (204_803, index.root().0.to_vec())
-    );
-    assert_eq!(index.keys(), 1, "all of them are the collector's");
-}
-
 /// Starts three nodes. The first leads, and the others respond to its poll with `opinions`. Returns
 /// it and its proposals.
 async fn proposes_among(opinions: [Option<Opinion>; 2]) -> (Voter, InboxReceiver) {
@@ -633,4 +596,45 @@ async fn unsatisfiable_requests_block_no_other() {
     );
     let refused = endless.remove(0).await.unwrap().unwrap_err();
     assert!(matches!(refused, CosignError::Behind { .. }), "{refused}");
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn long_log_is_indexed_before_first_commitment() {
+        let mut voter = Voter::start(1).await;
+        initialize(&voter.node, &[&voter.node]).await;
+        leader(&[&voter.node]).await;
+        write(&voter.node, vec![Item::Genesis(genesis())]).await;
+        write(&voter.node, vec![registration(), opening()]).await;
+        let mut previous = BatchDigest::NONE;
+        for sequence in 1..=50 {
+            // No events, so the ledger rejects them: each carries the key of its collector.
+            let (item, digest) = batch(sequence, &previous, vec![b"x".to_vec(); 4_096]);
+            previous = digest;
+            write(&voter.node, vec![item]).await;
+        }
+        let mut proposals = voter.proposals.take().unwrap();
+        voter.leadership.send_replace(Leadership::Here);
+        voter.index();
+        let gathered = tokio::time::timeout(TIMEOUT, proposals.group())
+            .await
+            .expect("it proposes")
+            .unwrap();
+        let Some(Item::Commitment(commitment)) = gathered.items[0].item.clone() else {
+            panic!("{:?}", gathered.items)
+        };
+        let state = voter.node.store.view();
+        let size = listing::head(&*state).unwrap().size;
+        let mut index = KeyIndex::open(&*state).unwrap();
+        while index.size() < size {
+            index.advance(&*state, size).unwrap();
+        }
+        assert_eq!(
+            (commitment.size, commitment.map_root),
+            (204_803, index.root().0.to_vec())
+        );
+        assert_eq!(index.keys(), 1, "all of them are the collector's");
+    }
 }

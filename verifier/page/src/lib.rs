@@ -7,7 +7,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap};
 
-use proofline_proto::text_file::{read_lines_from, restore_text};
+use proofline_text::text_file::{read_lines_from, restore_text};
 use proofline_verifier::{
     ConsistencyProof, FileReport, HeldCheckpoint, HtmlReport, Integrity, Policy, TimestampRoots,
     escape, verify_cose_receipt,

@@ -26,7 +26,7 @@ mod sample;
 mod segment;
 mod set_proof;
 mod span;
-mod walk;
+mod traversal;
 mod window;
 
 pub use answer::{AnswerExtent, AnswerSummary, AnswerVerifier, VerifiedPage};
@@ -57,5 +57,5 @@ pub use sample::sample_positions;
 pub use segment::LogSegment;
 pub use set_proof::{SetProofError, fold_set};
 pub use span::SpanVerifier;
-pub use walk::{LineageEdge, LineageNode, WalkError};
+pub use traversal::{LineageEdge, LineageNode, TraversalError};
 pub use window::WindowError;

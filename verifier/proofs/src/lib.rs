@@ -71,9 +71,9 @@ pub use completeness::{
     KEY_ENTRY_CONTEXT, KeyHash, LineageEdge, LineageNode, LineageQuery, LineageQueryError,
     LogSegment, MAP_KEY_CONTEXT, MAP_LEAF_CONTEXT, MAP_NODE_CONTEXT, MapError, Moment,
     PageEntryError, PeriodLoss, Placement, RAN_DESPITE_BLOCK, RangeError, RecordContext,
-    RecordProof, RelationCoverage, STARTS_MAX, SetProofError, SpanVerifier, Unproven, VerifiedPage,
-    WATCH_KEY, WalkError, WindowError, action_of, activity_of, dimension_name, fold_set,
-    is_unasked, kinds_of, sample_positions, signed_command,
+    RecordProof, RelationCoverage, STARTS_MAX, SetProofError, SpanVerifier, TraversalError,
+    Unproven, VerifiedPage, WATCH_KEY, WindowError, action_of, activity_of, dimension_name,
+    fold_set, is_unasked, kinds_of, sample_positions, signed_command,
 };
 pub use consistency::{
     CONSISTENCY_PROOF_BYTES_MAX, CONSISTENCY_PROOF_HEADER, ConsistencyError, ConsistencyProof,

@@ -87,7 +87,7 @@ impl TimestampRoots {
         let malformed =
             |_| TimestampError::Malformed("expected certificates in PEM, or one in DER".to_owned());
 
-        let text = proofline_proto::text_file::restore_text(file.to_vec());
+        let text = proofline_text::text_file::restore_text(file.to_vec());
         let mut roots = CertificateDer::pem_slice_iter(&text)
             .collect::<Result<Vec<_>, _>>()
             .map_err(|error| TimestampError::Malformed(error.to_string()))?;

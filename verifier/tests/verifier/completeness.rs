@@ -113,22 +113,6 @@ fn questions() -> Vec<v1::LineageQuestion> {
 }
 
 #[test]
-fn honest_answers_verify_at_any_page_size() {
-    for asked in questions() {
-        for page_entries in [1, 3, 100] {
-            let pages = LINEAGE.answer(&asked, page_entries);
-            let mut verifier = verifier(&LINEAGE).asking(asked.clone());
-            for page in &pages {
-                verifier
-                    .push(page)
-                    .unwrap_or_else(|error| panic!("{asked:?}, {page_entries} on a page: {error}"));
-            }
-            assert_eq!(verifier.finish().unwrap().extent, AnswerExtent::Complete);
-        }
-    }
-}
-
-#[test]
 fn missing_last_page_is_marked_incomplete() {
     let pages = around_main(&LINEAGE);
     for cut in 1..pages.len() {
@@ -542,4 +526,24 @@ fn withdraw_pin_and_verify_have_required_roles() {
         command_authority(&Action::VerifyOutlet(v1::VerifyOutlet::default())),
         (Registrar, 1)
     );
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn honest_answers_verify_at_any_page_size() {
+        for asked in questions() {
+            for page_entries in [1, 3, 100] {
+                let pages = LINEAGE.answer(&asked, page_entries);
+                let mut verifier = verifier(&LINEAGE).asking(asked.clone());
+                for page in &pages {
+                    verifier.push(page).unwrap_or_else(|error| {
+                        panic!("{asked:?}, {page_entries} on a page: {error}")
+                    });
+                }
+                assert_eq!(verifier.finish().unwrap().extent, AnswerExtent::Complete);
+            }
+        }
+    }
 }

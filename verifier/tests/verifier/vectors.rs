@@ -292,27 +292,6 @@ fn vectors_on_disk_are_up_to_date() {
     }
 }
 
-/// It is made from `docs/reference/formats.md` alone. Needs Python, and PyPI the first time.
-#[test]
-fn independent_verifier_agrees_on_every_vector() {
-    let output = Command::new(directory().join("../interop/run.sh"))
-        .output()
-        .unwrap();
-    let said = String::from_utf8(output.stdout).unwrap();
-    assert!(
-        output.status.success(),
-        "{said}{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    for (path, vectors) in indexes() {
-        assert!(
-            said.contains(&format!("{} vectors, 0 differences", vectors.len())),
-            "{}: {said}",
-            path.display()
-        );
-    }
-}
-
 /// The text of a document with its members in the order of their names.
 pub(crate) fn sorted_text(of: &Value) -> String {
     match of {
@@ -435,4 +414,29 @@ pub(crate) fn valid() -> Vec<Vector> {
 
 fn decode_entry(entry: &[u8]) -> proofline_proto::v1::Entry {
     proofline_proto::v1::Entry::decode(entry).unwrap()
+}
+
+mod slow {
+    use super::*;
+
+    /// It is made from `docs/reference/formats.md` alone. Needs Python, and PyPI the first time.
+    #[test]
+    fn independent_verifier_agrees_on_every_vector() {
+        let output = Command::new(directory().join("../interop/run.sh"))
+            .output()
+            .unwrap();
+        let said = String::from_utf8(output.stdout).unwrap();
+        assert!(
+            output.status.success(),
+            "{said}{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        for (path, vectors) in indexes() {
+            assert!(
+                said.contains(&format!("{} vectors, 0 differences", vectors.len())),
+                "{}: {said}",
+                path.display()
+            );
+        }
+    }
 }

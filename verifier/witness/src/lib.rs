@@ -11,7 +11,8 @@ use std::path::Path;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ed25519_dalek::{Signer as _, SigningKey};
-use proofline_proto::{clock, logs};
+use proofline_proto::logs;
+use proofline_util::clock;
 use proofline_verifier::{
     Checkpoint, KeyName, LogHash, NoteSignature, Policy, PolicyDraft, SignatureType, SignedNote,
     TreeHash as _, TreeHead, TreeSize, TrustError, VerifierKey, cosignature_signed_bytes,

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use ed25519_dalek::{SigningKey, pkcs8::DecodePrivateKey as _};
-use proofline_proto::text_file::{read_lines, read_text};
+use proofline_text::text_file::{read_lines, read_text};
 use proofline_witness::{Witness, serve};
 use tokio::net::TcpListener;
 use zeroize::Zeroizing;

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proofline_proto::durable;
+use proofline_util::durable;
 use proofline_verifier::{Checkpoint, KeyName, SignedNote};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{Mutex, MutexGuard};

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use proofline_proto::{
-    clock,
-    v1::{self, command::Action},
-};
+use proofline_proto::v1::{self, command::Action};
+use proofline_util::clock;
 use proofline_verifier::escape;
 use proofline_views::{
     self as views, Connection, Listing,

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use clap::{ArgGroup, Args, builder::PossibleValuesParser};
-use proofline_proto::{clock, v1};
+use proofline_proto::v1;
+use proofline_util::clock;
 use proofline_verifier::{
     Audit, Integrity, controls, describe::grouped, escape, frameworks, pack_scope,
     rfc3339_of_nanoseconds,
@@ -259,6 +260,6 @@ fn summary(audit: &Audit, file: &AuditFile, policy: &Path) -> String {
             ["FIGURE", "COUNT", "PROVEN", "DETAILS"],
             audit.figures().into_iter().map(row)
         ),
-        escape(&proofline_proto::shell::quote(&policy.to_string_lossy()))
+        escape(&proofline_text::shell::quote(&policy.to_string_lossy()))
     )
 }

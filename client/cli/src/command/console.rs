@@ -70,7 +70,7 @@ pub(crate) struct ConsoleArguments {
     #[arg(long, value_name = "FILE")]
     timestamp_roots: Option<PathBuf>,
     /// Port, or 0 for any. The links in outlet messages lead to the default
-    #[arg(long, default_value_t = proofline_proto::console::PORT)]
+    #[arg(long, default_value_t = proofline_util::console::PORT)]
     port: u16,
     /// Directory for the file that opens a session; the browser must be able to read it [default:
     /// $XDG_RUNTIME_DIR/proofline]

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use clap::Subcommand;
 use itertools::Itertools as _;
-use proofline_client::LinkName;
 use proofline_proto::v1;
+use proofline_verifier::LinkName;
 use proofline_verifier::{escape, rfc3339_of_nanoseconds};
 use proofline_views::{
     self as views, Connection, Decimal, Document,
@@ -102,7 +102,7 @@ Examples:
         /// Collector id
         collector: String,
         /// Seconds without an entry that count as a gap
-        #[arg(long, value_name = "SECONDS", default_value_t = proofline_client::SILENCE_MAX_NS / 1_000_000_000)]
+        #[arg(long, value_name = "SECONDS", default_value_t = proofline_views::review::analysis::SILENCE_MAX_NS / 1_000_000_000)]
         silence: u64,
         #[command(flatten)]
         window: WindowArguments,

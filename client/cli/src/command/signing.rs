@@ -11,9 +11,10 @@ use proofline_client::{
     Signatory, sign_command,
 };
 use proofline_proto::{
-    clock, logs,
+    logs,
     v1::{self, SignedCommand, command::Action},
 };
+use proofline_util::clock;
 use proofline_verifier::{command_authority, escape, escape_json};
 use proofline_views::{
     Connection,
@@ -583,7 +584,7 @@ pub(super) fn written(command: &CommandFile, file: &Path) -> Result<Submission> 
 
 /// Returns what the holder of a command file types.
 pub(super) fn next_step(command: &CommandFile, file: &Path) -> String {
-    let file = proofline_proto::shell::quote(&file.to_string_lossy()).to_string();
+    let file = proofline_text::shell::quote(&file.to_string_lossy()).to_string();
     if command.is_signed_by_enough() {
         format!("proofline access command submit {file}")
     } else {

@@ -10,7 +10,8 @@ use std::{
 };
 
 use proofline_client::Content;
-use proofline_proto::{durable, v1};
+use proofline_proto::v1;
+use proofline_util::durable;
 use serde_json::json;
 use thiserror::Error;
 

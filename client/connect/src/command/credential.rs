@@ -4,7 +4,7 @@ use std::{env, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, ValueEnum};
-use proofline_proto::text_file::read_text;
+use proofline_text::text_file::read_text;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum as _};
-use proofline_proto::terminal::escape;
+use proofline_text::terminal::escape;
 
 use super::{ExitStatus, Outcome};
 use crate::{

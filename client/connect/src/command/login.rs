@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use proofline_oidc::{DeviceClient, check_secure};
-use proofline_proto::terminal::escape;
+use proofline_text::terminal::escape;
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;

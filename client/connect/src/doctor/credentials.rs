@@ -1,6 +1,6 @@
 //! Looks for standing credentials, with which an agent's shell needs no access token.
 
-use proofline_proto::text_file::read_text;
+use proofline_text::text_file::read_text;
 use std::{env, io::ErrorKind, path::PathBuf};
 
 use super::Check;

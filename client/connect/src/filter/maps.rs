@@ -10,11 +10,9 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use proofline_proto::{
-    durable::{IfExists, write_file},
-    v1::{self, LedgerCall, command::Action, entry_core::Body},
-};
+use proofline_proto::v1::{self, LedgerCall, command::Action, entry_core::Body};
 use proofline_tools::{MapChoice, MapSelection};
+use proofline_util::durable::{IfExists, write_file};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 

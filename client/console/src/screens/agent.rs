@@ -9,7 +9,6 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use anyhow::Result;
 use maud::{Markup, html};
-use proofline_client::AccessReview;
 use proofline_index::{Activity, Counts, Period};
 use proofline_proto::v1::{self, Dimension, TargetKind};
 use proofline_verifier::{
@@ -17,6 +16,7 @@ use proofline_verifier::{
     model::{AccessFinding, AgentAccess, Moment, Uses},
     rfc3339_of_nanoseconds,
 };
+use proofline_views::review::analysis::AccessReview;
 use proofline_views::{
     self as views, Listing,
     agent::{Agent, AgentList},
@@ -507,10 +507,12 @@ impl AgentScreen {
             }
         };
 
-        let purpose = |(id, declared): (&String, &proofline_client::PurposeDeclared)| {
-            let is_undeclared = *declared == proofline_client::PurposeDeclared::No;
-            format!("{id}{}", if is_undeclared { " (undeclared)" } else { "" })
-        };
+        let purpose =
+            |(id, declared): (&String, &proofline_views::review::analysis::PurposeDeclared)| {
+                let is_undeclared =
+                    *declared == proofline_views::review::analysis::PurposeDeclared::No;
+                format!("{id}{}", if is_undeclared { " (undeclared)" } else { "" })
+            };
         let purposes = review
             .purposes
             .iter()

@@ -7,9 +7,10 @@ use std::cmp::Reverse;
 
 use anyhow::{Context as _, Result};
 use maud::{Markup, html};
-use proofline_client::{LinkName, ProvenEntry, explain};
+use proofline_client::ProvenEntry;
 use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, LogEntry, LogHash, TreeHash as _, escape_json, model::call};
+use proofline_verifier::{LinkName, explain};
 use proofline_views::{
     self as views, WithBasis,
     calls::{CallRow, RuleCatalog},
@@ -38,7 +39,7 @@ pub(super) struct EntryScreen {
     words: RuleDescriptions,
     deciding_rules: Vec<String>,
     is_action: bool,
-    chain: Option<proofline_client::Explanation>,
+    chain: Option<proofline_verifier::Explanation>,
 
     lineage: LineageTrace,
     /// The entries of the chain, or else the entry alone.

@@ -988,7 +988,7 @@ var File_proofline_v1_tenant_record_proto protoreflect.FileDescriptor
 
 const file_proofline_v1_tenant_record_proto_rawDesc = "" +
 	"\n" +
-	" proofline/v1/tenant_record.proto\x12\fproofline.v1\x1a\x1eproofline/v1/containment.proto\x1a\x18proofline/v1/entry.proto\x1a\x1fproofline/v1/completeness.proto\"\xef\x01\n" +
+	" proofline/v1/tenant_record.proto\x12\fproofline.v1\x1a\x18proofline/v1/entry.proto\x1a\x1fproofline/v1/completeness.proto\"\xef\x01\n" +
 	"\vTenantQuery\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12 \n" +
 	"\ffrom_unix_ns\x18\x02 \x01(\x06R\n" +
@@ -1152,7 +1152,6 @@ func file_proofline_v1_tenant_record_proto_init() {
 	if File_proofline_v1_tenant_record_proto != nil {
 		return
 	}
-	file_proofline_v1_containment_proto_init()
 	file_proofline_v1_entry_proto_init()
 	file_proofline_v1_completeness_proto_init()
 	type x struct{}

@@ -1,6 +1,6 @@
 //! Turns a request into events: an access for each resource, and the credential that it created.
 
-use proofline_ledger::{limits::ID_BYTES_MAX, misformed};
+use proofline_format::{limits::ID_BYTES_MAX, misformed};
 use proofline_proto::{
     units::HOUR_NS,
     v1::{self, OutcomeStatus, PrincipalKind, event::Body},

@@ -7,7 +7,7 @@ mod live;
 
 use std::collections::{BTreeSet, HashMap};
 
-use proofline_ledger::limits::ID_BYTES_MAX;
+use proofline_format::limits::ID_BYTES_MAX;
 use proofline_proto::v1;
 
 use crate::{

@@ -9,8 +9,8 @@ use std::{
 
 use ed25519_dalek::{SigningKey, pkcs8::KeypairBytes};
 use pkcs8::{DecodePrivateKey as _, EncodePrivateKey as _};
-use proofline_proto::durable::{self, IfExists};
-use proofline_proto::text_file::read_text;
+use proofline_text::text_file::read_text;
+use proofline_util::durable::{self, IfExists};
 use thiserror::Error;
 use zeroize::Zeroizing;
 

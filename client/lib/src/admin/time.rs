@@ -2,7 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use proofline_proto::{clock, v1};
+use proofline_proto::v1;
+use proofline_util::clock;
 
 use crate::connection::client::Client;
 

@@ -1,5 +1,6 @@
 //! Adds timestamps and witnessed checkpoints to an evidence file, or around any proof.
 
+use std::io::Seek;
 use std::{collections::BTreeMap, io::Write, ops::RangeInclusive};
 
 use proofline_proto::{logs, v1};
@@ -21,7 +22,7 @@ impl Client {
     /// covers the last entry. A node of an earlier release has none.
     pub(super) async fn add_attestations(
         &self,
-        file: &mut EvidenceFile<impl Write>,
+        file: &mut EvidenceFile<impl Write + Seek>,
         logs: &BTreeMap<u32, LogDependencies>,
         entries: RangeInclusive<u64>,
     ) -> Result<(), EvidenceExportError> {

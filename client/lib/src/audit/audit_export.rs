@@ -66,7 +66,7 @@ struct Draft<'a> {
     scope: v1::AuditScope,
     /// The repairs of time that the file will show.
     repairs: Vec<v1::MisdatedStretch>,
-    file: EvidenceFile<Vec<u8>>,
+    file: EvidenceFile<std::io::Cursor<Vec<u8>>>,
     logs: BTreeMap<u32, LogDependencies>,
     pages: u64,
 }
@@ -148,7 +148,7 @@ impl Client {
             }
         }
 
-        let plain = self.assemble(&draft, None).await?;
+        let plain = self.assemble(&mut draft, None).await?;
         // Only payloads change the tables.
         let verified = verified
             .filter(|_| !has_payloads)
@@ -171,7 +171,7 @@ impl Client {
                 .await?;
         }
         Ok(AuditExport {
-            bytes: self.assemble(&draft, Some(&audit)).await?,
+            bytes: self.assemble(&mut draft, Some(&audit)).await?,
             checkpoint: note,
         })
     }
@@ -339,10 +339,10 @@ impl Client {
     /// Completes a copy of the draft, with the tables of `audit` if there is one.
     async fn assemble(
         &self,
-        draft: &Draft<'_>,
+        draft: &mut Draft<'_>,
         audit: Option<&Audit>,
     ) -> Result<Vec<u8>, EvidenceExportError> {
-        let mut file = draft.file.clone();
+        let mut file = draft.file.fork()?;
         let request = draft.request;
         let tenant = tenant_of(&draft.scope);
         let (size, note) = self
@@ -370,7 +370,7 @@ impl Client {
             entries: audit.map_or(0, Audit::evidence_entries),
             members: Vec::new(),
         };
-        file.finish(AUDIT_FORMAT, manifest)
+        Ok(file.finish(AUDIT_FORMAT, manifest)?.into_inner())
     }
 }
 

@@ -13,10 +13,9 @@ use std::{
     time::Duration,
 };
 
-use proofline_proto::{
-    durable::{IfExists, write_file},
-    logs, v1,
-};
+use proofline_proto::{logs, v1};
+use proofline_util::durable::{IfExists, write_file};
+use proofline_util::file_lock::FileLock;
 use proofline_verifier::{
     ConsistencyError, ConsistencyProof, HeldCheckpoint, LogHash, Outcome, Policy, Refusal as _,
     TreeError, TreeSize, TrustError, VerifiedCheckpoint, parse_path,
@@ -28,7 +27,6 @@ use tokio::time::Instant;
 use crate::{
     audit::successor_policy::SHORT_RETRY,
     connection::{client::Client, refusal::Reason, retry::CallError},
-    files::lock::FileLock,
 };
 
 const SCHEMA: &str = "proofline.held/v1";

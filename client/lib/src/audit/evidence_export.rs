@@ -6,7 +6,8 @@ use std::{
     path::PathBuf,
 };
 
-use proofline_proto::{durable::IfExists, logs, v1};
+use proofline_proto::{logs, v1};
+use proofline_util::durable::IfExists;
 use proofline_verifier::{AnswerSummary, EVIDENCE_FORMAT, Manifest, Policy, TreeSize};
 use prost::Message as _;
 

@@ -4,23 +4,25 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::{self, Write},
+    io::{Cursor, Seek},
+    mem,
     path::{Path, PathBuf},
 };
 
-use proofline_proto::durable::{AtomicFile, Readers};
 use proofline_proto::v1::{self, command::Action, disclosed_payload::State, entry_core::Body};
 use proofline_proto::{Reason, logs};
+use proofline_util::durable::{AtomicFile, Readers};
 use proofline_verifier::{
     Checkpoint, CheckpointError, ConsistencyProof, EntryIndex, LogEntry, LogHash, Manifest,
     ManifestMember, SignedNote, TreeError, TreeHash as _, TreeSize, action_of, parse_path,
 };
 use prost::Message as _;
 use thiserror::Error;
+use zip::{ZipWriter, result::ZipError, write::SimpleFileOptions};
 
 use crate::{
     audit::{lineage::LineageError, multi_proof::LogSet, proof_export::ExportError},
     connection::{client::Client, retry::CallError},
-    files::zip::ArchiveWriter,
     ingest::payload::{PayloadError, PayloadRead, PayloadReader, PayloadState},
 };
 
@@ -88,10 +90,9 @@ impl IncludePayloads {
 }
 
 /// The members so far, and their list for the manifest.
-#[derive(Clone)]
-pub(super) struct EvidenceFile<W> {
+pub(super) struct EvidenceFile<W: Write + Seek> {
     path: PathBuf,
-    archive: ArchiveWriter<W>,
+    archive: ZipWriter<W>,
     members: Vec<ManifestMember>,
 }
 
@@ -99,7 +100,7 @@ impl EvidenceFile<AtomicFile> {
     /// Creates a temporary file next to `path`.
     pub(super) fn create(path: &Path, readers: Readers) -> Result<Self, EvidenceExportError> {
         let archive =
-            ArchiveWriter::new(AtomicFile::create_export(path, readers).map_err(file_error(path))?);
+            ZipWriter::new(AtomicFile::create_export(path, readers).map_err(file_error(path))?);
         Ok(Self {
             path: path.to_owned(),
             archive,
@@ -108,22 +109,39 @@ impl EvidenceFile<AtomicFile> {
     }
 }
 
-impl EvidenceFile<Vec<u8>> {
+impl EvidenceFile<Cursor<Vec<u8>>> {
     pub(super) fn in_memory() -> Self {
         Self {
             path: "the zip file".into(),
-            archive: ArchiveWriter::new(Vec::new()),
+            archive: ZipWriter::new(Cursor::default()),
             members: Vec::new(),
         }
     }
+
+    /// Returns a file with the same members, without compressing them again.
+    pub(super) fn fork(&mut self) -> Result<Self, EvidenceExportError> {
+        let failed = |error: ZipError| file_error(&self.path)(error.into());
+        let open = mem::replace(&mut self.archive, ZipWriter::new(Cursor::default()));
+        let bytes = open.finish().map_err(failed)?;
+
+        self.archive = ZipWriter::new_append(bytes.clone()).map_err(failed)?;
+        Ok(Self {
+            path: self.path.clone(),
+            archive: ZipWriter::new_append(bytes).map_err(failed)?,
+            members: self.members.clone(),
+        })
+    }
 }
 
-impl<W: Write> EvidenceFile<W> {
+impl<W: Write + Seek> EvidenceFile<W> {
     pub(super) fn add(&mut self, name: &str, bytes: &[u8]) -> Result<(), EvidenceExportError> {
         self.members.push(ManifestMember::of(name, bytes));
-        self.archive
-            .add(name, bytes)
-            .map_err(file_error(&self.path))
+        self.write(name, bytes).map_err(file_error(&self.path))
+    }
+
+    fn write(&mut self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.archive.start_file(name, SimpleFileOptions::DEFAULT)?;
+        self.archive.write_all(bytes)
     }
 
     /// Adds the manifest, with the list of members, and ends the zip file.
@@ -134,14 +152,15 @@ impl<W: Write> EvidenceFile<W> {
     ) -> Result<W, EvidenceExportError> {
         self.members.sort_by(|one, other| one.name.cmp(&other.name));
         let manifest = Manifest {
-            members: self.members,
+            members: mem::take(&mut self.members),
             ..manifest
         }
         .encode_as(format);
-        self.archive
-            .add("manifest.json", manifest.as_bytes())
+        self.write("manifest.json", manifest.as_bytes())
             .map_err(file_error(&self.path))?;
-        self.archive.finish().map_err(file_error(&self.path))
+        self.archive
+            .finish()
+            .map_err(|error| file_error(&self.path)(error.into()))
     }
 }
 
@@ -259,7 +278,7 @@ impl Client {
     /// Returns the newest checkpoint.
     pub(super) async fn add_logs(
         &self,
-        file: &mut EvidenceFile<impl Write>,
+        file: &mut EvidenceFile<impl Write + Seek>,
         all: &BTreeMap<u32, LogDependencies>,
         tenant: &str,
         held: Option<TreeSize>,
@@ -367,7 +386,7 @@ impl Client {
     /// Adds the facts of the selected log's decisions.
     pub(super) async fn add_facts(
         &self,
-        file: &mut EvidenceFile<impl Write>,
+        file: &mut EvidenceFile<impl Write + Seek>,
         needs: &LogDependencies,
     ) -> Result<(), EvidenceExportError> {
         for index in &needs.facts {
@@ -387,7 +406,7 @@ impl Client {
     /// of its log.
     pub(super) async fn add_payloads(
         &self,
-        file: &mut EvidenceFile<impl Write>,
+        file: &mut EvidenceFile<impl Write + Seek>,
         all: &mut BTreeMap<u32, LogDependencies>,
         purpose: &str,
     ) -> Result<(), EvidenceExportError> {

@@ -11,10 +11,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proofline_proto::{
+use proofline_text::text_file::read_lines;
+use proofline_util::{
     clock,
     durable::{IfExists, write_file},
-    text_file::read_lines,
 };
 use rustls::{crypto::ring, server::WebPkiClientVerifier};
 use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject as _};

@@ -10,7 +10,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use proofline_proto::durable::{IfExists, write_file};
+use proofline_util::durable::{IfExists, write_file};
 use proofline_verifier::{Policy, escape};
 
 use crate::connection::profile::{Profile, ProfileError};

@@ -16,10 +16,8 @@ use std::{
     sync::{Arc, PoisonError, RwLock},
 };
 
-use proofline_proto::{
-    durable::{IfExists, write_file},
-    logs, v1,
-};
+use proofline_proto::{logs, v1};
+use proofline_util::durable::{IfExists, write_file};
 use proofline_verifier::verify_command_signature;
 use prost::Message as _;
 

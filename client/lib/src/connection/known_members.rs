@@ -11,10 +11,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proofline_proto::{
-    durable::{IfExists, write_file},
-    v1,
-};
+use proofline_proto::v1;
+use proofline_util::durable::{IfExists, write_file};
 use serde::{Deserialize, Serialize};
 
 use crate::connection::profile::{Endpoint, Profile};

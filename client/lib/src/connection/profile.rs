@@ -7,7 +7,7 @@ use std::{
 };
 
 use http::Uri;
-use proofline_proto::text_file::{read_lines, read_text};
+use proofline_text::text_file::{read_lines, read_text};
 use proofline_verifier::{Policy, PolicyError};
 use serde::{Deserialize, de::IgnoredAny};
 use thiserror::Error;

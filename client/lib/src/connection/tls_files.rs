@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use proofline_proto::text_file::read_lines;
+use proofline_text::text_file::read_lines;
 use rustls::RootCertStore;
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use thiserror::Error;

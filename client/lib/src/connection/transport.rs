@@ -15,13 +15,9 @@ use std::{
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
-use proofline_proto::{
-    backoff::Backoff,
-    clock,
-    text_file::read_lines,
-    user_agent,
-    v1::{self, control_client::ControlClient},
-};
+use proofline_proto::v1::{self, control_client::ControlClient};
+use proofline_text::text_file::read_lines;
+use proofline_util::{backoff::Backoff, clock, user_agent};
 use rustls::{ClientConfig, client::Resumption, crypto::ring, version::TLS13};
 use rustls_pki_types::{PrivateKeyDer, ServerName, pem::PemObject as _};
 use thiserror::Error;

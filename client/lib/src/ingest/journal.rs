@@ -20,7 +20,9 @@ use std::{
     sync::Arc,
 };
 
-use proofline_proto::{durable, logs, v1};
+use proofline_proto::{logs, v1};
+use proofline_util::durable;
+use proofline_util::file_lock::FileLock;
 use thiserror::Error;
 
 pub(crate) use state::{BatchStatus, JournalState, PendingBatch};
@@ -31,12 +33,9 @@ use steps::{
 };
 pub(crate) use steps::{Purpose, Submission};
 
-use crate::{
-    files::lock::FileLock,
-    ingest::{
-        lane::{Epoch, LaneName, Sequence},
-        source::SourceKey,
-    },
+use crate::ingest::{
+    lane::{Epoch, LaneName, Sequence},
+    source::SourceKey,
 };
 
 /// Events may contain data that other accounts on the machine must not read.

@@ -149,7 +149,7 @@ impl Client {
 }
 
 /// Returns the refusal of one payload of a batch; `None` for success.
-pub(crate) fn refusal_of(status: v1::PayloadStatus) -> Option<Refusal> {
+pub fn refusal_of(status: v1::PayloadStatus) -> Option<Refusal> {
     let code = Code::from(status.code);
     (code != Code::Ok).then(|| {
         Refusal::of(&Status::with_details(

@@ -5,10 +5,10 @@
 use std::time::Duration;
 
 use proofline_proto::{
-    clock,
     content::ARGUMENTS,
     v1::{self, event::Body},
 };
+use proofline_util::clock;
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 

@@ -14,10 +14,8 @@ use std::{
     time::Duration,
 };
 
-use proofline_proto::{
-    backoff::Backoff,
-    v1::{self, ApprovalState},
-};
+use proofline_proto::v1::{self, ApprovalState};
+use proofline_util::backoff::Backoff;
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 
 use self::lane::{BACKOFF, Lanes};

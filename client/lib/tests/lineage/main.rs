@@ -15,6 +15,9 @@ use base64 as _;
 use sha2 as _;
 
 mod answers;
+// The verifier's test modules below need it.
+use flate2 as _;
+
 #[path = "../../../../verifier/tests/verifier/evidence_file.rs"]
 mod evidence_file;
 #[path = "../../../../verifier/tests/verifier/lineage.rs"]

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use jsonwebtoken::jwk::Jwk;
-use proofline_proto::text_file::read_text;
+use proofline_text::text_file::read_text;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use tokio::time::Instant;

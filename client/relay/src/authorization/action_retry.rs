@@ -1,7 +1,7 @@
 //! Authorization for agents that retry a call under a new id: the ledger recognizes the same action
 //! whatever the call's id.
 
-use proofline_proto::clock;
+use proofline_util::clock;
 use tokio::time::Instant;
 
 use super::{

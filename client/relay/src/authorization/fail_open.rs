@@ -8,11 +8,9 @@
 use std::sync::Arc;
 
 use proofline_client::{ArgumentStorage, has_address};
-use proofline_proto::{
-    clock,
-    v1::{self, event::Body},
-};
+use proofline_proto::v1::{self, event::Body};
 use proofline_tools::is_harmless;
+use proofline_util::clock;
 use prost::Message as _;
 
 use super::{

@@ -376,15 +376,15 @@ impl Authorizer {
         };
         let exact_key = request_id(caller, report.call.id.as_deref().unwrap_or_default());
 
+        let deadline = if has_fallback {
+            self.logged.brief_deadline()
+        } else {
+            self.logged.deadline()
+        };
         let mut candidates = Vec::new();
         for logged in self
             .logged
-            .of_hook(
-                &exact_key,
-                &report.call.session,
-                like,
-                self.logged.deadline(has_fallback),
-            )
+            .of_hook(&exact_key, &report.call.session, like, deadline)
             .await?
         {
             let Some((record, _)) = record_of(&logged)? else {
@@ -452,7 +452,7 @@ impl Authorizer {
             self.sessions
                 .recall_briefly(caller, (&call.session, &call.parent_session), true)
                 .await?;
-            let mut request = ValidRequest::new(call, caller, self.logged.deadline(true))?;
+            let mut request = ValidRequest::new(call, caller, self.logged.brief_deadline())?;
             let mut classified = self.intents.classify(&mut request).await?;
             let mut intent = self.intents.redact(&request, &mut classified)?;
             let targets = self

@@ -39,13 +39,19 @@ impl LoggedCalls {
         }
     }
 
-    /// Returns by when a lookup must be done. In an outage, one that has a fallback does not wait.
-    pub(super) fn deadline(&self, has_fallback: bool) -> Instant {
+    /// Returns by when a lookup must be done.
+    pub(super) fn deadline(&self) -> Instant {
+        Instant::now() + TIMEOUT
+    }
+
+    /// Returns by when a lookup that has a fallback must be done. In an outage it does not wait.
+    pub(super) fn brief_deadline(&self) -> Instant {
+        let is_reachable = self.progress.unreachable_for().is_none();
         Instant::now()
-            + match (has_fallback, self.progress.unreachable_for()) {
-                (true, Some(_)) => Duration::ZERO,
-                (true, None) => BRIEF_TIMEOUT,
-                (false, _) => TIMEOUT,
+            + if is_reachable {
+                BRIEF_TIMEOUT
+            } else {
+                Duration::ZERO
             }
     }
 

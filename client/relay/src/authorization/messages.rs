@@ -2,10 +2,8 @@
 
 use proofline_client::ProposalDecision;
 use proofline_ledger::{Consequence, Rule, RuleSet};
-use proofline_proto::{
-    shell,
-    v1::{self, FindingKind},
-};
+use proofline_proto::v1::{self, FindingKind};
+use proofline_text::shell;
 use proofline_tools::UnreadableValue;
 use proofline_verifier::built_in_description;
 

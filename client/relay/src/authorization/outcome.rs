@@ -88,9 +88,14 @@ impl OutcomeRecorder {
         let is_final = own
             .as_ref()
             .is_some_and(|it| matches!(it.answer.verdict, Verdict::Allow | Verdict::Deny));
+        let deadline = if is_final {
+            self.logged.brief_deadline()
+        } else {
+            self.logged.deadline()
+        };
         let logged = match self
             .logged
-            .by_key(v1::RequestKind::Call, &key, self.logged.deadline(is_final))
+            .by_key(v1::RequestKind::Call, &key, deadline)
             .await
         {
             Err(_) if own.is_some() => None,

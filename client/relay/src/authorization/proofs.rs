@@ -39,7 +39,7 @@ impl Authorizer {
         };
         let index = match (
             self.logged
-                .by_key(kind, &key, self.logged.deadline(false))
+                .by_key(kind, &key, self.logged.deadline())
                 .await?,
             subject,
         ) {

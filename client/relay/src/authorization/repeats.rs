@@ -22,16 +22,24 @@ use crate::{
     recording::event::request_id,
 };
 
+/// Whether the id of a call that has ended may name a new one, as the ids of hooks do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IdReuse {
+    Allowed,
+    Forbidden,
+}
+
 impl Authorizer {
-    /// Compares what the relay has under a key with the ledger. If the id `is_reusable`, a call that
+    /// Compares what the relay has under a key with the ledger. If the id may be reused, a call that
     /// has ended is no longer found, so that the request is judged as a new one.
     pub(super) async fn recheck(
         &self,
         key: &str,
         found: RequestLookup,
-        is_reusable: bool,
+        reuse: IdReuse,
         deadline: Instant,
     ) -> Result<RequestLookup, ApiError> {
+        let is_reusable = reuse == IdReuse::Allowed;
         let (mut record, mut has_ended) = match &found {
             RequestLookup::Completed(record) => (
                 record.clone(),
@@ -51,7 +59,7 @@ impl Authorizer {
             let deadline = if is_needed {
                 deadline
             } else {
-                deadline.min(self.logged.deadline(true))
+                deadline.min(self.logged.brief_deadline())
             };
             match self.logged.by_key(RequestKind::Call, key, deadline).await {
                 Ok(Some(logged)) if logged.stopped && record.may_run() => {
@@ -92,7 +100,7 @@ impl Authorizer {
         caller: &Caller,
         recipient: TokenRecipient,
     ) -> Result<AuthorizationResponse, ApiError> {
-        let deadline = self.logged.deadline(false);
+        let deadline = self.logged.deadline();
         let logged = self
             .logged
             .by_key(RequestKind::Call, &request_id(caller, id), deadline)

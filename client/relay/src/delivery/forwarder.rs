@@ -15,7 +15,8 @@ use proofline_client::{
     AppendError, AppendReport, Client, Collector, Epoch, Link, exceeded_limit, truncate_event,
 };
 use proofline_ledger::limits::{EVENTS_PER_HOUR_DEFAULT, SESSIONS_PER_HOUR_DEFAULT};
-use proofline_proto::{backoff::Backoff, v1};
+use proofline_proto::v1;
+use proofline_util::backoff::Backoff;
 use prost::Message as _;
 use tokio::sync::watch;
 

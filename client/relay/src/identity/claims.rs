@@ -8,7 +8,8 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use anyhow::Result;
 use parking_lot::Mutex;
 use proofline_oidc::{ClaimError, Claims, DeviceClient, EXPIRED, TokenError, Verifier};
-use proofline_proto::{clock, v1};
+use proofline_proto::v1;
+use proofline_util::clock;
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use proofline_client::OwnCertificate;
 use proofline_http::tls::{CertificateError, LoadedCertificate, ServerCertificate};
-use proofline_proto::clock;
+use proofline_util::clock;
 use tokio_rustls::TlsAcceptor;
 
 use crate::config::ListenConfig;

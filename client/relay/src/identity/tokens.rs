@@ -6,10 +6,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use proofline_oidc::{Claims, TokenError, Verifier};
-use proofline_proto::{
-    clock,
-    v1::{self, CredentialKind},
-};
+use proofline_proto::v1::{self, CredentialKind};
+use proofline_util::clock;
 
 use crate::{
     config::IdentityConfig,

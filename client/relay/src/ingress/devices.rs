@@ -9,7 +9,7 @@ use axum::{
     http::{HeaderMap, Response, StatusCode},
 };
 use proofline_connect::DeviceRequest;
-use proofline_proto::device::{DeviceReport, Guard, PARENT_SESSION};
+use proofline_util::device::{DeviceReport, Guard, PARENT_SESSION};
 use serde_json::{Map, json};
 
 use crate::{

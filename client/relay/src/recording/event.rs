@@ -1,13 +1,14 @@
 //! Converts callers' requests into ledger events.
 
 use proofline_client::{Content, ExceededLimit, exceeded_limit};
-use proofline_ledger::{limits::ID_BYTES_MAX, misformed};
+use proofline_format::misformed;
+use proofline_ledger::limits::ID_BYTES_MAX;
 use proofline_proto::{
-    clock,
     relayed::VERIFIED_AGENT,
     v1::{self, event::Body},
 };
 use proofline_tools::ToolResult;
+use proofline_util::clock;
 use prost::Message as _;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};

@@ -7,10 +7,8 @@ use axum::{
     body::Body,
     http::{Response, StatusCode},
 };
-use proofline_proto::{
-    clock,
-    v1::{self, event::Body as EventBody},
-};
+use proofline_proto::v1::{self, event::Body as EventBody};
+use proofline_util::clock;
 use prost::Message as _;
 use serde_json::json;
 

@@ -14,10 +14,8 @@ use anyhow::{Context as _, Result};
 use proofline_client::{
     JournalBacklog, LaneEventReader, LaneName, is_outcome_redundant, outcome_event,
 };
-use proofline_proto::{
-    durable,
-    v1::{self, event::Body},
-};
+use proofline_proto::v1::{self, event::Body};
+use proofline_util::durable;
 use prost::Message as _;
 
 use crate::delivery::lost_directory;

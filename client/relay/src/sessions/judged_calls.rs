@@ -4,10 +4,8 @@
 //! A reference is written before its call's record, and becomes durable with that. If a crash loses
 //! both, telemetry reports the call as if no hook had seen it.
 
-use proofline_proto::{
-    clock,
-    v1::{self, event::Body},
-};
+use proofline_proto::v1::{self, event::Body};
+use proofline_util::clock;
 use prost::Message;
 use serde_json::Value;
 

@@ -1,10 +1,8 @@
 //! Derives the names by which the ledger recognizes a request. Relays that share the tenant's keys
 //! derive the same ones.
 
-use proofline_proto::{
-    clock,
-    v1::{self, RequestKind},
-};
+use proofline_proto::v1::{self, RequestKind};
+use proofline_util::clock;
 
 use super::Sessions;
 use crate::storage::fault::Fault;

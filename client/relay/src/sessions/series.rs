@@ -4,7 +4,8 @@
 use std::{collections::HashMap, time::Duration};
 
 use parking_lot::Mutex;
-use proofline_proto::{clock, v1};
+use proofline_proto::v1;
+use proofline_util::clock;
 use tokio::time::timeout;
 
 use crate::{protocol::response::ApiError, sessions::Sessions, storage::fault::Fault};

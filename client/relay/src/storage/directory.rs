@@ -12,7 +12,8 @@ use proofline_client::{
     Client, Collector, Epoch, JournalBacklog, LANES, LaneName, LaneSigner, PrivacyError, Profile,
     RetryPolicy, read_key,
 };
-use proofline_proto::{text_file::read_text, v1};
+use proofline_proto::v1;
+use proofline_text::text_file::read_text;
 use serde::Deserialize;
 
 use super::store::WriteOp;

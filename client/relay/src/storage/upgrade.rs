@@ -9,10 +9,8 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use proofline_client::Content;
-use proofline_proto::{
-    durable,
-    v1::{self, event::Body},
-};
+use proofline_proto::v1::{self, event::Body};
+use proofline_util::durable;
 use prost::Message as _;
 use serde_json::Value;
 

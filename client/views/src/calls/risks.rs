@@ -2,7 +2,8 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use proofline_proto::{risk::Risk, shell::quote};
+use proofline_proto::risk::Risk;
+use proofline_text::shell::quote;
 use proofline_verifier::{LogEntry, model::call};
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::review::analysis::{AccessReview, PurposeDeclared, Usage, authority_of};
 use anyhow::Result;
-use proofline_client::{AccessReview, PurposeDeclared, Usage, authority_of};
 use proofline_proto::v1::{Dimension, LineageDirection};
 use proofline_verifier::{
     EntryKeys, LogEntry,

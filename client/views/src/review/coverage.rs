@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::review::analysis::{coverage_of, numbering_of};
 use anyhow::{Result, ensure};
-use proofline_client::{coverage_of, numbering_of};
 use proofline_proto::relayed::is_lost_directory;
 use proofline_proto::v1::Dimension;
 use schemars::JsonSchema;

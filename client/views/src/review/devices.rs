@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use proofline_proto::{
-    device::{DeviceReport, Guard, PARENT_SESSION},
     units::DAY_NS,
     v1::{self, Dimension, LineageDirection, event::Body},
 };
+use proofline_util::device::{DeviceReport, Guard, PARENT_SESSION};
 use proofline_verifier::LogEntry;
 use schemars::JsonSchema;
 use serde::Serialize;

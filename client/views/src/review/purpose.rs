@@ -1,13 +1,11 @@
 //! A purpose that is proposed from what an agent was allowed to do, and the calls that it would
 //! have stopped.
 
+use crate::review::analysis::{agent_entries, propose_purpose};
 use anyhow::{Result, ensure};
-use proofline_client::{agent_entries, propose_purpose};
 use proofline_ledger::exceeded_limits;
-use proofline_proto::{
-    shell::quote_printable as quote,
-    v1::{self, Dimension, LineageDirection, event::Body},
-};
+use proofline_proto::v1::{self, Dimension, LineageDirection, event::Body};
+use proofline_text::shell::quote_printable as quote;
 use proofline_verifier::{DEPTH_MAX, LogEntry};
 use schemars::JsonSchema;
 use serde::Serialize;

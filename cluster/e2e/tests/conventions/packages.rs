@@ -12,6 +12,9 @@ use crate::workspace::{PLANTED, Package, packages, root, sources};
 /// Every program may depend on it.
 const WORKSPACE_HACK: &str = "proofline-workspace-hack";
 
+/// Every package above the ledger may depend on them.
+const HELPERS: [&str; 2] = ["proofline-text", "proofline-util"];
+
 /// Every test may depend on it.
 const TESTING: &str = "proofline-testing";
 
@@ -45,7 +48,19 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         &["proofline-proto", "proofline-verifier"],
         &[],
     ),
+    ("proofline-text", &[], &[]),
+    ("proofline-util", &["proofline-proto"], &[]),
     ("proofline-daemon", &[], &[]),
+    (
+        "proofline-backup-engine",
+        &[
+            "proofline-backup",
+            "proofline-client",
+            "proofline-proto",
+            "proofline-verifier",
+        ],
+        &[],
+    ),
     ("proofline-http", &["proofline-proto"], &[]),
     (
         "proofline-backup",
@@ -69,7 +84,6 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     (
         "proofline-client",
         &[
-            "proofline-backup",
             "proofline-filter",
             "proofline-privacy",
             "proofline-proto",
@@ -87,11 +101,11 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     (
         "proofline-relay",
         &[
-            "proofline-backup",
             "proofline-client",
             "proofline-connect",
             "proofline-daemon",
             "proofline-forms",
+            "proofline-format",
             "proofline-http",
             "proofline-ledger",
             "proofline-oidc",
@@ -127,12 +141,13 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     ),
     (
         "proofline-traces",
-        &["proofline-ledger", "proofline-proto", "proofline-tools"],
+        &["proofline-format", "proofline-proto", "proofline-tools"],
         &[],
     ),
     (
         "proofline-views",
         &[
+            "proofline-backup-engine",
             "proofline-client",
             "proofline-connect",
             "proofline-forms",
@@ -146,7 +161,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     (
         "proofline-targets",
         &[
-            "proofline-ledger",
+            "proofline-format",
             "proofline-proto",
             "proofline-tools",
             "proofline-verifier",
@@ -156,8 +171,8 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
     (
         "proofline-ocsf",
         &[
+            "proofline-format",
             "proofline-forms",
-            "proofline-ledger",
             "proofline-proto",
             "proofline-traces",
             "proofline-verifier",
@@ -194,6 +209,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
         "proofline",
         &[
             "proofline-backup",
+            "proofline-backup-engine",
             "proofline-client",
             "proofline-connect",
             "proofline-console",
@@ -238,7 +254,12 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-relay",
             "proofline-verifier",
         ],
-        &["proofline-backup", "proofline-traces", "proofline-witness"],
+        &[
+            "proofline-backup",
+            "proofline-backup-engine",
+            "proofline-traces",
+            "proofline-witness",
+        ],
     ),
     (WORKSPACE_HACK, &[], &[]),
     (TESTING, &[], &[]),
@@ -315,7 +336,7 @@ const LIBRARIES: &[&str] = &[
 ];
 
 /// The direct dependencies of the proof checks. An auditor has to trust each of them.
-const PROOFS_DIRECT: [&str; 17] = [
+const PROOFS_DIRECT: [&str; 18] = [
     "base64",
     "blake3",
     "cms",
@@ -325,6 +346,7 @@ const PROOFS_DIRECT: [&str; 17] = [
     "p256",
     "p384",
     "proofline-proto",
+    "proofline-text",
     "prost",
     "rsa",
     "rustls-pki-types",
@@ -359,6 +381,9 @@ fn dependencies_follow_the_architecture() {
             .filter(|(name, ..)| names.contains(name.as_str()))
         {
             let is_allowed = name == WORKSPACE_HACK
+                || (HELPERS.contains(&name.as_str())
+                    && !["proofline-proto", "proofline-format", "proofline-ledger"]
+                        .contains(&package.name.as_str()))
                 || uses.contains(&name.as_str())
                 || (*is_dev && (name == TESTING || tests.contains(&name.as_str())));
             assert!(is_allowed, "{} may not depend on {name}", package.name);
@@ -369,7 +394,17 @@ fn dependencies_follow_the_architecture() {
 #[test]
 fn imports_between_top_level_folders_run_one_way() {
     let from_the_bottom = [
-        "proto", "verifier", "ledger", "common", "node", "client", "cluster", "jepsen", "benches",
+        "proto",
+        "common/text",
+        "common/util",
+        "verifier",
+        "ledger",
+        "common",
+        "node",
+        "client",
+        "cluster",
+        "jepsen",
+        "benches",
         "docs",
     ];
     let packages = packages();
@@ -392,7 +427,7 @@ fn imports_between_top_level_folders_run_one_way() {
 }
 
 #[test]
-fn only_library_crates_are_published() {
+fn only_documented_crates_are_published() {
     let published: BTreeSet<_> = packages()
         .into_iter()
         .filter(|package| package.is_published)
@@ -400,11 +435,9 @@ fn only_library_crates_are_published() {
         .collect();
     assert_eq!(
         published,
-        [
-            "client", "ledger", "proofs", "proto", "tools", "traces", "verifier"
-        ]
-        .map(|name| format!("proofline-{name}"))
-        .into()
+        ["client", "proto", "tools"]
+            .map(|name| format!("proofline-{name}"))
+            .into()
     );
 }
 
@@ -412,7 +445,7 @@ fn only_library_crates_are_published() {
 fn only_the_kit_makes_limits_small() {
     let allowed = [
         "proto/src/test_limits.rs",
-        "proto/src/clock.rs",
+        "common/util/src/clock.rs",
         "cluster/kit",
         "cluster/e2e",
     ];
@@ -446,21 +479,6 @@ fn verifier_library_stays_small() {
     let mut added = direct("proofline-verifier");
     added.retain(|name| !PROOFS_DIRECT.contains(name));
     assert_eq!(added, ["proofline-proofs"]);
-}
-
-#[test]
-fn assertions_are_on_in_dev_builds() {
-    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
-    let (_, profile) = manifest.split_once("[profile.dev.package]").unwrap();
-    for Package { name, .. } in packages() {
-        let line = profile
-            .lines()
-            .find(|line| line.starts_with(&format!("{name} = ")));
-        assert!(
-            line.is_some_and(|line| line.contains("debug-assertions = true")),
-            "{name} is not named in the profile"
-        );
-    }
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::{fs, time::Duration};
 
 use proofline_cluster::{PlannedRelay, RelaySettings};
 use proofline_kit::{Kit, Relay, eventually, prelude::*};
-use proofline_proto::clock;
+use proofline_util::clock;
 use serde_json::{Value, json};
 
 use crate::Version;

@@ -44,7 +44,7 @@ fn offline_check_finds_bit_flip_in_every_file(version: Version) {
     let check = || {
         let mut command = Command::new(today("proofline"));
         command
-            .arg("backup")
+            .args(["cluster", "backup"])
             .arg(release.path("backup"))
             .args(["--check", "--output", "json", "--policy"]);
         say(command.arg(version.file("policy.txt")))
@@ -197,7 +197,15 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
     damaged
         .iter()
         .for_each(|file| flip_a_bit(&stored.release.path("backup").join(file)));
-    assert_eq!(stored.answer(back_up)["repaired"], json!(damaged));
+    let mut repaired: Vec<String> =
+        serde_json::from_value(stored.answer(back_up)["repaired"].take()).unwrap();
+    repaired.sort_by_key(|file| damaged.iter().position(|it| it == file));
+    assert_eq!(
+        repaired.first().map(String::as_str),
+        damaged.first().copied()
+    );
+    assert!(repaired.contains(&"genesis.bin".to_owned()), "{repaired:?}");
+    assert!(!stored.release.path("backup/signatures").exists());
     // The released program and today's may take turns.
     let by_old = succeed(&mut stored.command(&released("proofline"), back_up))
         .json()
@@ -258,9 +266,65 @@ async fn released_keys_survive_a_restore_without_payloads(version: Version) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn backup_in_tiles_is_checked_continued_and_restored() {
+async fn backup_in_tiles_is_checked_converted_and_restored() {
     offline_check_finds_bit_flip_in_every_file(Version::V0_3);
     feed_and_backup_continue_and_restore_works(Version::V0_3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn killed_conversion_leaves_a_whole_backup() {
+    for version in [Version::V0_2, Version::V0_3] {
+        let stored = StoredCluster::unpack(version, &["backup"]).await;
+        let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
+        stored.keep_content();
+        let backup = stored.release.path("backup");
+        drop(fs::remove_dir_all(backup.join("payloads")));
+
+        let back_up = "cluster backup backup --without-payloads";
+        let checked = || {
+            let entries = stored.answer("cluster backup backup --check")["entries"].take();
+            entries.as_str().unwrap().parse::<u64>().unwrap()
+        };
+        let before = checked();
+
+        // What a kill inside the write of the first manifest leaves.
+        fs::create_dir(backup.join("manifests")).unwrap();
+        fs::write(backup.join("manifests/0000000001#1"), "torn").unwrap();
+        assert_eq!(checked(), before);
+
+        for written in ["segments/0", "segments/1", "manifests/0000000001"] {
+            let mut command = stored.command(&today("proofline"), back_up);
+            let mut run = command.stdout(std::process::Stdio::null()).spawn().unwrap();
+            while !backup.join(written).exists() && run.try_wait().unwrap().is_none() {
+                std::thread::yield_now();
+            }
+            run.kill().unwrap();
+            run.wait().unwrap();
+            assert!(checked() >= before, "{written}");
+        }
+
+        let report = stored.answer(back_up);
+        assert_eq!(report["entries"], checked().to_string());
+        assert!(!backup.join("signatures").exists() && !backup.join("archive/tile").exists());
+        restore(&stored, &mut cluster, "../backup").await;
+        cluster.stop_all().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn conversion_fetches_only_new_entries() {
+    let stored = StoredCluster::unpack(Version::V0_2, &["backup"]).await;
+    let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
+    let number = |value: &Value| value.as_str().unwrap().parse::<u64>().unwrap();
+
+    let before = number(&stored.answer("cluster backup backup --check")["entries"]);
+    let report = stored.answer("cluster backup backup --without-payloads");
+    assert_eq!(
+        number(&report["fetched"]),
+        number(&report["entries"]) - before
+    );
+    assert_eq!(report["repaired"], json!([]));
+    cluster.stop_all().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

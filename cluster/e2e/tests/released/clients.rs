@@ -15,10 +15,8 @@ use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use p256::ecdsa::{Signature, SigningKey, signature::Signer as _};
 use proofline_cluster::{PlannedRelay, RelaySettings, TENANT};
 use proofline_kit::{Console, Kit, Relay, between, expect, files, in_checkout, prelude::*};
-use proofline_proto::{
-    clock,
-    v1::{self, command::Action},
-};
+use proofline_proto::v1::{self, command::Action};
+use proofline_util::clock;
 use proofline_verifier::command_signed_bytes;
 use prost::Message as _;
 use serde_json::Value;

@@ -355,48 +355,6 @@ impl Drop for SmallDisk {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn full_disk_stops_node_without_data_loss() {
-    let world = World::plan_of(1, Tls::Mutual);
-    let plan = world.plan();
-    let _disk = SmallDisk::mount(&plan.root.join("node-1"), 24);
-    let mut world = world.found().await;
-    let mut gateway = world.collector("gateway").await;
-    let mut acknowledged = 0;
-    let mut ingest = world.ingest(0, "gateway");
-    loop {
-        let request = gateway.sign(
-            (0..200)
-                .map(|n| noisy_event(acknowledged * 200 + n))
-                .collect(),
-        );
-        match tokio::time::timeout(TIMEOUT, ingest.append(request))
-            .await
-            .expect("an answer")
-        {
-            Ok(_) => acknowledged += 1,
-            Err(_) => break,
-        }
-        assert!(acknowledged < 2_000, "the disk is never full");
-    }
-    let mut process = world.cluster.take(0).unwrap();
-    let status = process.ended(TIMEOUT).await.unwrap();
-    assert_eq!(status.code(), Some(13), "{}", world.log(0));
-    assert!(acknowledged > 0);
-    // With room again, everything acknowledged is there.
-    let data = world.plan().root.join("node-1");
-    let grown = Command::new("mount")
-        .args(["-o", "remount,size=256m"])
-        .arg(&data)
-        .status()
-        .unwrap();
-    assert!(grown.success());
-    world.cluster.start_all().await.unwrap();
-    let size = 3 + acknowledged as u64 * 200;
-    world.published(0, size).await;
-}
-
-#[tokio::test]
-#[ignore = "needs root"]
 async fn low_disk_refuses_payloads_but_not_entries() {
     let world = World::plan_of(1, Tls::Mutual);
     let plan = world.plan();
@@ -458,4 +416,50 @@ fn noisy_event(n: usize) -> Vec<u8> {
             .take(200)
             .collect::<String>()
     ))
+}
+
+mod serial {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs root"]
+    async fn full_disk_stops_node_without_data_loss() {
+        let world = World::plan_of(1, Tls::Mutual);
+        let plan = world.plan();
+        let _disk = SmallDisk::mount(&plan.root.join("node-1"), 24);
+        let mut world = world.found().await;
+        let mut gateway = world.collector("gateway").await;
+        let mut acknowledged = 0;
+        let mut ingest = world.ingest(0, "gateway");
+        loop {
+            let request = gateway.sign(
+                (0..200)
+                    .map(|n| noisy_event(acknowledged * 200 + n))
+                    .collect(),
+            );
+            match tokio::time::timeout(TIMEOUT, ingest.append(request))
+                .await
+                .expect("an answer")
+            {
+                Ok(_) => acknowledged += 1,
+                Err(_) => break,
+            }
+            assert!(acknowledged < 2_000, "the disk is never full");
+        }
+        let mut process = world.cluster.take(0).unwrap();
+        let status = process.ended(TIMEOUT).await.unwrap();
+        assert_eq!(status.code(), Some(13), "{}", world.log(0));
+        assert!(acknowledged > 0);
+        // With room again, everything acknowledged is there.
+        let data = world.plan().root.join("node-1");
+        let grown = Command::new("mount")
+            .args(["-o", "remount,size=256m"])
+            .arg(&data)
+            .status()
+            .unwrap();
+        assert!(grown.success());
+        world.cluster.start_all().await.unwrap();
+        let size = 3 + acknowledged as u64 * 200;
+        world.published(0, size).await;
+    }
 }

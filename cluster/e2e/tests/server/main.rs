@@ -9,17 +9,14 @@
     unreachable_pub
 )]
 
-mod catching_up;
 mod certificates;
 mod clock;
 mod comparing;
 mod containment;
-mod crowd;
-mod cut_off;
 mod damage;
 mod demo_console;
 mod discovery;
-mod flood;
+mod faults;
 mod forgetting;
 mod former_nodes;
 mod governing;
@@ -27,9 +24,7 @@ mod guides;
 mod joining;
 mod json_output;
 mod lineage;
-mod long_log;
 mod lost_disks;
-mod membership;
 mod moving;
 mod operating;
 mod outlets;
@@ -39,12 +34,27 @@ mod program;
 mod proposing;
 mod reads;
 mod relay;
+mod serial;
 mod service;
-mod slow_link;
 mod standstill;
 mod stopping;
 mod succession;
 mod tour;
-mod under_load;
 mod upgrading;
 mod witness;
+
+pub(crate) use faults::under_load;
+
+pub(crate) use faults::slow_link;
+
+pub(crate) use faults::long_log;
+
+pub(crate) use faults::flood;
+
+pub(crate) use faults::crowd;
+
+pub(crate) use faults::catching_up;
+
+pub(crate) use serial::membership;
+
+pub(crate) use serial::cut_off;

@@ -7,14 +7,16 @@ mod connecting;
 mod containment;
 mod content;
 mod copies;
+mod faults;
 mod full_disk;
 mod gateway;
 mod hooks;
-mod kills;
 mod mcp;
 mod removed_callers;
 mod stopped_calls;
 mod telemetry;
+
+pub(crate) use faults::kills;
 
 use std::{ops::Deref, process::Child};
 

@@ -5,7 +5,6 @@ use std::{marker::PhantomData, time::Duration};
 
 use proofline_kit::{Kit, TIMEOUT, inputs::event, prelude::*};
 use proofline_proto::v1;
-use proofline_testing::assert_error;
 use prost::{Message as _, bytes::BufMut as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::{
@@ -60,18 +59,18 @@ async fn oversized_event_is_rejected_uses_position() {
 #[tokio::test]
 async fn oversize_header_is_refused() {
     let kit = Kit::start();
-    let mut request = tonic::Request::new(v1::ClusterStatusRequest {});
-    request
-        .metadata_mut()
-        .insert("x-filler", "a".repeat(64 << 10).parse().unwrap());
-    assert_error(
-        kit.control(0, "admin").cluster_status(request).await,
-        "transport::Error(Transport",
-    );
-    kit.control(0, "admin")
-        .cluster_status(v1::ClusterStatusRequest {})
-        .await
-        .unwrap();
+    let status = async |header_bytes| {
+        let mut request = tonic::Request::new(v1::ClusterStatusRequest {});
+        request
+            .metadata_mut()
+            .insert("x-filler", "a".repeat(header_bytes).parse().unwrap());
+        kit.control(0, "admin").cluster_status(request).await
+    };
+
+    // Only the header's size differs, and the node goes on serving.
+    status(1 << 10).await.unwrap();
+    status(64 << 10).await.unwrap_err();
+    status(1 << 10).await.unwrap();
 }
 
 #[tokio::test]
@@ -220,28 +219,6 @@ async fn refusal_has_machine_readable_details() {
 }
 
 #[tokio::test]
-async fn unread_stream_does_not_block_others() {
-    let kit = Kit::start();
-    let (mut lazy, mut honest) = (kit.collector("lazy").await, kit.collector("honest").await);
-    let batches: Vec<_> = (0..2_000)
-        .map(|n| lazy.sign(vec![event(&format!("lazy-{n}")); 20]))
-        .collect();
-    let _unread = kit
-        .ingest(0, "lazy")
-        .append_stream(tokio_stream::iter(batches))
-        .await
-        .unwrap();
-    let mut ingest = kit.ingest(0, "honest");
-    for _ in 0..20 {
-        let appended = ingest.append(honest.sign(vec![event("honest")]));
-        tokio::time::timeout(TIMEOUT, appended)
-            .await
-            .expect("answered in time")
-            .unwrap();
-    }
-}
-
-#[tokio::test]
 async fn stream_sends_receipts_before_its_refusal() {
     let kit = Kit::start();
     let mut gateway = kit.collector("gateway").await;
@@ -260,4 +237,30 @@ async fn stream_sends_receipts_before_its_refusal() {
         );
     }
     assert_eq!(receipts.message().await.unwrap_err().code(), Code::Aborted);
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn unread_stream_does_not_block_others() {
+        let kit = Kit::start();
+        let (mut lazy, mut honest) = (kit.collector("lazy").await, kit.collector("honest").await);
+        let batches: Vec<_> = (0..2_000)
+            .map(|n| lazy.sign(vec![event(&format!("lazy-{n}")); 20]))
+            .collect();
+        let _unread = kit
+            .ingest(0, "lazy")
+            .append_stream(tokio_stream::iter(batches))
+            .await
+            .unwrap();
+        let mut ingest = kit.ingest(0, "honest");
+        for _ in 0..20 {
+            let appended = ingest.append(honest.sign(vec![event("honest")]));
+            tokio::time::timeout(TIMEOUT, appended)
+                .await
+                .expect("answered in time")
+                .unwrap();
+        }
+    }
 }

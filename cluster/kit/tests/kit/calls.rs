@@ -176,17 +176,6 @@ async fn check(version: u32, plan: Vec<Planned>) {
     }
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { cases: quick_or_full(1, 8), max_shrink_iters: 0, failure_persistence: None, ..ProptestConfig::default() })]
-
-    #[test]
-    fn table_has_exactly_the_matching_calls(plan in vec(planned(), 20..30)) {
-        for version in [3, 5] {
-            tokio::runtime::Runtime::new().unwrap().block_on(check(version, plan.clone()));
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn only_match_is_taken_two_are_listed_and_an_exact_name_wins() {
     let kit = Kit::start();
@@ -351,4 +340,19 @@ async fn containment_in_advance_does_not_hide_the_person_who_comes() {
         listed.exit_code == 1 && listed.stderr.contains("https://idp.test you"),
         "{listed:?}"
     );
+}
+
+mod slow {
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: quick_or_full(1, 8), max_shrink_iters: 0, failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn table_has_exactly_the_matching_calls(plan in vec(planned(), 20..30)) {
+            for version in [3, 5] {
+                tokio::runtime::Runtime::new().unwrap().block_on(check(version, plan.clone()));
+            }
+        }
+    }
 }

@@ -105,7 +105,7 @@ async fn expired_certificate_can_call_nothing_else() {
         let names = service.method.iter().map(|method| method.name());
         paths.extend(names.map(|name| format!("/proofline.v1.{}/{name}", service.name())));
     }
-    assert!(paths.len() > Rpc::ALL.len());
+    assert!(paths.len() > Rpc::ALL.iter().filter(|it| it.0 != "Other").count());
 
     // Without a key in the request, even `GetCertificates` has nothing to give.
     for path in paths {

@@ -21,45 +21,6 @@ async fn members(kit: &Kit) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn mistyped_address_changes_nothing() {
-    let kit = Kit::without_tls();
-    let unused = Port::any().unwrap();
-    let nobody = unused.address().to_string();
-    let known = kit.node(0).peer.to_string();
-    let moved = member(1, "127.0.0.1:1", "");
-    for (wrong, code, why) in [
-        (
-            member(9, &nobody, ""),
-            Code::Unavailable,
-            "MEMBER_UNREACHABLE",
-        ),
-        (
-            member(9, "no address", ""),
-            Code::Unavailable,
-            "MEMBER_UNREACHABLE",
-        ),
-        (
-            member(9, &known, ""),
-            Code::FailedPrecondition,
-            "OTHER_NODE",
-        ),
-        (moved, Code::FailedPrecondition, "OTHER_MEMBER"),
-    ] {
-        let status = kit
-            .control(0, "admin")
-            .change_membership(adding(wrong))
-            .await
-            .unwrap_err();
-        assert_eq!(
-            (status.code(), reason(&status).as_str()),
-            (code, why),
-            "{status:?}"
-        );
-    }
-    assert_eq!(members(&kit).await, [1]);
-}
-
-#[tokio::test]
 async fn stalled_learner_is_removed() {
     let kit = Kit::without_tls();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -168,4 +129,47 @@ async fn peer_api_serves_only_members() {
     }
     let term = kit.status(0).await.term;
     assert!(term < 1_000, "a stranger does not raise the term");
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn mistyped_address_changes_nothing() {
+        let kit = Kit::without_tls();
+        let unused = Port::any().unwrap();
+        let nobody = unused.address().to_string();
+        let known = kit.node(0).peer.to_string();
+        let moved = member(1, "127.0.0.1:1", "");
+        for (wrong, code, why) in [
+            (
+                member(9, &nobody, ""),
+                Code::Unavailable,
+                "MEMBER_UNREACHABLE",
+            ),
+            (
+                member(9, "no address", ""),
+                Code::Unavailable,
+                "MEMBER_UNREACHABLE",
+            ),
+            (
+                member(9, &known, ""),
+                Code::FailedPrecondition,
+                "OTHER_NODE",
+            ),
+            (moved, Code::FailedPrecondition, "OTHER_MEMBER"),
+        ] {
+            let status = kit
+                .control(0, "admin")
+                .change_membership(adding(wrong))
+                .await
+                .unwrap_err();
+            assert_eq!(
+                (status.code(), reason(&status).as_str()),
+                (code, why),
+                "{status:?}"
+            );
+        }
+        assert_eq!(members(&kit).await, [1]);
+    }
 }

@@ -78,7 +78,7 @@ async fn uploads_get_own_results_and_large_ones_split() {
         .into_inner();
     let is_same_hour = log_entries(&kit, 0, &uploads[..1]).await[0].committed_unix_ns
         / 3_600_000_000_000
-        == proofline_proto::clock::now_unix_ns() / 3_600_000_000_000;
+        == proofline_util::clock::now_unix_ns() / 3_600_000_000_000;
     assert!(
         head.apply_version >= 3 && (head.payload_bytes_used == 10 << 20 || !is_same_hour),
         "{head:?}"

@@ -3,8 +3,7 @@
 
 mod entry_points;
 mod leader_check;
-mod operators;
-mod viewing;
+mod slow;
 
 use std::{fs, process::Command};
 

@@ -42,18 +42,6 @@ fn proofline(arguments: &[&str], files: &[PathBuf]) -> Value {
 }
 
 #[test]
-fn pack_scenarios_end_as_expected() {
-    for (pack, directory) in PACKS {
-        let pack = rules().join(pack);
-        let played = proofline(
-            &["rules", "test", pack.to_str().unwrap()],
-            &scenarios(directory),
-        );
-        assert_eq!(played["failed"], 0, "{played}");
-    }
-}
-
-#[test]
 fn every_rule_has_firing_and_quiet_scenarios() {
     for (pack, directory) in PACKS {
         let checked = proofline(&["rules", "check"], &[rules().join(pack)]);
@@ -85,6 +73,22 @@ fn every_rule_has_firing_and_quiet_scenarios() {
                 "{}",
                 file.display()
             );
+        }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn pack_scenarios_end_as_expected() {
+        for (pack, directory) in PACKS {
+            let pack = rules().join(pack);
+            let played = proofline(
+                &["rules", "test", pack.to_str().unwrap()],
+                &scenarios(directory),
+            );
+            assert_eq!(played["failed"], 0, "{played}");
         }
     }
 }

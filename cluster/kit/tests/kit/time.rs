@@ -10,7 +10,8 @@ use proofline_kit::{
     payloads::{commit, directory, holds, put},
     prelude::*,
 };
-use proofline_proto::{clock, v1::OutcomeStatus};
+use proofline_proto::v1::OutcomeStatus;
+use proofline_util::clock;
 use serde_json::{Value, json};
 
 const MONTH: Duration = Duration::from_hours(30 * 24);

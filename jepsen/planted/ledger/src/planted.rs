@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-use proofline_proto::clock;
+use proofline_util::clock;
 
 use crate::{TreeSize, UnixNanos};
 

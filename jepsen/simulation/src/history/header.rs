@@ -1,6 +1,6 @@
 //! The first line of a history.
 
-use proofline_proto::clock;
+use proofline_util::clock;
 use serde::{Deserialize, Serialize};
 
 use super::{fault::Fault, value::NodeId};

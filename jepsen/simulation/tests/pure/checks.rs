@@ -1,6 +1,6 @@
 //! Tests of the checker: valid runs pass, and each mutation is caught by its predicate.
 
-mod planted;
+mod faults;
 
 use std::collections::BTreeSet;
 

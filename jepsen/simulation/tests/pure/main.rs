@@ -3,6 +3,6 @@
 
 mod checks;
 mod exports;
+mod faults;
 mod history;
-mod planted;
 mod simulation;

@@ -53,18 +53,22 @@ fn exhaustive_campaign_passes_and_covers_each_fault() {
     );
 }
 
-#[test]
-fn trace_is_deterministic_per_seed() {
-    let [one, again, other] = [7, 7, 8].map(|seed| simulate(seed, None, true).unwrap());
-    let first = one
-        .trace
-        .iter()
-        .zip(&again.trace)
-        .position(|(left, right)| left != right);
-    assert_eq!(
-        first.and_then(|at| Some((one.trace.get(at)?, again.trace.get(at)?))),
-        None
-    );
-    assert_eq!(one, again);
-    assert_ne!(one.hash, other.hash);
+mod slow {
+    use super::*;
+
+    #[test]
+    fn trace_is_deterministic_per_seed() {
+        let [one, again, other] = [7, 7, 8].map(|seed| simulate(seed, None, true).unwrap());
+        let first = one
+            .trace
+            .iter()
+            .zip(&again.trace)
+            .position(|(left, right)| left != right);
+        assert_eq!(
+            first.and_then(|at| Some((one.trace.get(at)?, again.trace.get(at)?))),
+            None
+        );
+        assert_eq!(one, again);
+        assert_ne!(one.hash, other.hash);
+    }
 }

@@ -1,5 +1,6 @@
 //! The commands that answer an approval request, and that withdraw an answer.
 
+use crate::state::Tx;
 use proofline_proto::{feature::Feature, logs, v1};
 use v1::event::Body;
 
@@ -22,24 +23,23 @@ use crate::storage::sets;
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-commands! { |ledger, writes, context|
+commands! { |tx, context|
     [1 Responder from 1] ResolveApproval(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        resolve(ledger, writes, request, &context.command.signed, context.index);
+        resolve(tx, request, &context.command.signed, context.index);
     [1 Responder from 1]
     WithdrawApproval(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        withdraw(ledger, writes, request, context.index, context.now);
+        withdraw(tx.ledger, tx.writes, request, context.index, context.now);
 }
 
 /// Applies a responder's resolution, which becomes entry `index`.
 fn resolve(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     request: &v1::ResolveApproval,
     signed: &v1::SignedCommand,
     index: EntryIndex,
 ) -> Result<(), ApplyError> {
-    let now = ledger.log.now();
-    let version = ledger.log.version;
+    let now = tx.ledger.log.now();
+    let version = tx.ledger.log.version;
 
     if !matches!(request.verdict(), v1::Verdict::Allow | v1::Verdict::Deny)
         || request.reason.is_empty()
@@ -56,7 +56,7 @@ fn resolve(
 
     let mut key = key::scoped(&request.tenant_id, &request.session_id);
     key.extend_from_slice(&request.action_digest);
-    let known = writes.read::<ApprovalRow>(Table::Approvals, &key)?;
+    let known = tx.writes.read::<ApprovalRow>(Table::Approvals, &key)?;
     let Some(mut row) = known.filter(|row| row.intent_index == request.intent_index) else {
         return Err(Refusal::UnknownSubject {
             what: "request for an approval in entry",
@@ -83,12 +83,12 @@ fn resolve(
     }
 
     if request.confirmation {
-        check_confirmation(ledger, writes, request, signed, &row)?;
+        check_confirmation(tx.ledger, tx.writes, request, signed, &row)?;
     } else {
-        check_approvers(writes, request, signed, &row, version)?;
+        check_approvers(tx.writes, request, signed, &row, version)?;
     }
     if request.scope_until_unix_ns != 0 {
-        check_scope(ledger, writes, request, &row)?;
+        check_scope(tx.ledger, tx.writes, request, &row)?;
     }
 
     let previous = row.clone();
@@ -97,10 +97,10 @@ fn resolve(
     row.resolved_index = index.0;
     row.is_confirmation = request.confirmation;
     row.scope_until_unix_ns = request.scope_until_unix_ns;
-    list(writes, &key, previous, &row);
-    writes.put(Table::Approvals, key, &row);
-    ledger.approval_generation += 1;
-    subscribers::enqueue_answer(ledger, writes, &row)?;
+    list(tx.writes, &key, previous, &row);
+    tx.writes.put(Table::Approvals, key, &row);
+    tx.ledger.approval_generation += 1;
+    subscribers::enqueue_answer(tx, &row)?;
     Ok(())
 }
 

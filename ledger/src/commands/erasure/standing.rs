@@ -6,6 +6,7 @@
 //! Invariant: an order destroys what it would have destroyed without any hold, and nothing newer.
 //! A subject's later payloads therefore get a new encryption key as soon as the order waits.
 
+use crate::state::Tx;
 use proofline_proto::v1;
 use prost::Message;
 use v1::entry_core::Body;
@@ -19,7 +20,6 @@ use crate::model::apply_error::ApplyError;
 use crate::model::erasure_scope::NO_SUBJECT;
 use crate::model::refusal::Refusal;
 use crate::model::subject::Subject;
-use crate::state::Ledger;
 use crate::state::log::{EntryDraft, Log};
 use crate::storage::key;
 use crate::storage::row;
@@ -102,16 +102,14 @@ pub(crate) fn pass_hold(
 }
 
 /// Carries out the orders whose last hold the previous command has ended, each in an entry.
-pub(crate) fn carry_out_due(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
-) -> Result<(), StoreFault> {
-    let (due, hold_id) = std::mem::take(&mut ledger.due_erasures);
+pub(crate) fn carry_out_due(tx: &mut Tx<'_, '_>) -> Result<(), StoreFault> {
+    let (due, hold_id) = std::mem::take(&mut tx.ledger.due_erasures);
     for order in due {
         let order = WaitingOrder::from_row(WaitingRow { order, hold_id })?;
-        order.remove(writes)?;
-        writes.put_bytes(Table::Erasures, key_of(FINISHED, order.index), Vec::new());
-        carry_out(&mut ledger.log, writes, &order.erasure, order.index)?;
+        order.remove(tx.writes)?;
+        tx.writes
+            .put_bytes(Table::Erasures, key_of(FINISHED, order.index), Vec::new());
+        carry_out(&mut tx.ledger.log, tx.writes, &order.erasure, order.index)?;
 
         let body = Body::ErasureCarriedOut(v1::ErasureCarriedOut {
             order_index: order.index.0,
@@ -121,8 +119,8 @@ pub(crate) fn carry_out_due(
             tenant_id: Some(tenant_of(&order.erasure).to_owned()),
             ..EntryDraft::of(body)
         };
-        ledger.log.append(writes, entry);
-        ledger.complete_many(writes);
+        tx.ledger.log.append(tx.writes, entry);
+        tx.ledger.complete_many(tx.writes);
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! The two responses to a batch whose position is already occupied: the original receipt for a
 //! retry, and a record of the equivocation for a different batch.
 
+use crate::state::Tx;
 use proofline_proto::{feature::Feature, v1};
 use v1::entry_core::Body;
 
@@ -43,13 +44,12 @@ pub(super) fn first_receipt(
 /// Returns the entry that records the equivocation. Only the first of an epoch becomes an entry, so
 /// a collector cannot fill the log with them.
 pub(super) fn record_equivocation(
-    ledger: &mut Ledger,
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
     batch: &PreparedBatch,
     held: &StatementRow,
 ) -> Result<EntryIndex, StoreFault> {
     let key = key::lane_epoch(&batch.statement.collector_id, batch.lane, batch.epoch);
-    if let Some(recorded) = writes.bytes(Table::Equivocations, &key)? {
+    if let Some(recorded) = tx.writes.bytes(Table::Equivocations, &key)? {
         let index = recorded.as_slice().try_into().map(u64::from_be_bytes);
         return index.map(EntryIndex).map_err(|_| StoreFault::Damaged {
             table: Table::Equivocations,
@@ -57,15 +57,19 @@ pub(super) fn record_equivocation(
         });
     }
 
-    let index = ledger.log.next();
-    writes.put_bytes(Table::Equivocations, key, index.0.to_be_bytes());
+    let index = tx.ledger.log.next();
+    tx.writes
+        .put_bytes(Table::Equivocations, key, index.0.to_be_bytes());
 
     let body = v1::Equivocation {
         second: Some(batch.statement.clone()),
         first_digest: held.digest.clone(),
     };
-    let tenant_id = if Feature::EntryKinds.is_in(ledger.log.version) {
-        tenant_of_referent(writes, Referent::Collector(&batch.statement.collector_id))?
+    let tenant_id = if Feature::EntryKinds.is_in(tx.ledger.log.version) {
+        tenant_of_referent(
+            tx.writes,
+            Referent::Collector(&batch.statement.collector_id),
+        )?
     } else {
         None
     };
@@ -73,5 +77,5 @@ pub(super) fn record_equivocation(
         tenant_id,
         ..EntryDraft::of(Body::Equivocation(body))
     };
-    Ok(ledger.log.append(writes, draft))
+    Ok(tx.ledger.log.append(tx.writes, draft))
 }

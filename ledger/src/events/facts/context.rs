@@ -4,6 +4,7 @@
 //! Invariant: nothing that an agent reports takes a declared purpose away from its session. Only a
 //! gateway replaces one, and then the purposes of the ancestors still apply.
 
+use crate::state::Tx;
 use proofline_proto::{feature::Feature, v1};
 use v1::event::Body;
 
@@ -41,8 +42,7 @@ impl<'a> SessionContext<'a> {
     /// Binds what an event names to its session, and returns what applies to the event. `tenant` is
     /// that of the session's rows.
     pub(super) fn bind(
-        ledger: &mut Ledger,
-        writes: &mut WriteSet<'_>,
+        tx: &mut Tx<'_, '_>,
         event: &'a v1::Event,
         tenant: &str,
         session: Option<&mut SessionState>,
@@ -54,11 +54,11 @@ impl<'a> SessionContext<'a> {
 
         // The attribution's purpose comes first. If it is not declared, a declared one in the
         // event's body takes its place.
-        let mut is_declared = context.limit_by(writes, event, context.named_purpose)?;
+        let mut is_declared = context.limit_by(tx.writes, event, context.named_purpose)?;
         if let Some(Body::IntentDeclared(intent)) = &event.body
-            && Feature::SessionContext.is_in(ledger.log.version)
+            && Feature::SessionContext.is_in(tx.ledger.log.version)
             && !is_declared
-            && context.limit_by(writes, event, &intent.declared_purpose)?
+            && context.limit_by(tx.writes, event, &intent.declared_purpose)?
         {
             context.named_purpose = &intent.declared_purpose;
             is_declared = true;
@@ -73,7 +73,7 @@ impl<'a> SessionContext<'a> {
             traits.purpose = sets::short(context.named_purpose);
         }
 
-        if !Feature::SessionContext.is_in(ledger.log.version) {
+        if !Feature::SessionContext.is_in(tx.ledger.log.version) {
             return Ok(context);
         }
 
@@ -82,7 +82,7 @@ impl<'a> SessionContext<'a> {
         let names_another = is_declared && traits.bound_purpose() != context.named_purpose;
         let begins_task = names_another && event.vantage() == v1::Vantage::GatewayObserved;
         let keeps_bound_purpose =
-            !begins_task && context.limit_by(writes, event, traits.bound_purpose())?;
+            !begins_task && context.limit_by(tx.writes, event, traits.bound_purpose())?;
         if names_another && !keeps_bound_purpose {
             context.named_purpose.clone_into(&mut traits.later_purpose);
         }
@@ -90,10 +90,12 @@ impl<'a> SessionContext<'a> {
 
         // The purposes of all ancestors apply, but only the nearest credential does.
         let mut credential_holder = (!traits.credential_id.is_empty()).then(|| session.key.clone());
-        for key in ancestors(ledger, writes, event, session)? {
-            let traits: SessionTraits =
-                writes.read(Table::SessionTraits, &key)?.unwrap_or_default();
-            context.limit_by(writes, event, traits.bound_purpose())?;
+        for key in ancestors(tx.ledger, tx.writes, event, session)? {
+            let traits: SessionTraits = tx
+                .writes
+                .read(Table::SessionTraits, &key)?
+                .unwrap_or_default();
+            context.limit_by(tx.writes, event, traits.bound_purpose())?;
             if context.purpose.is_empty() {
                 traits.bound_purpose().clone_into(&mut context.purpose);
             }
@@ -107,12 +109,13 @@ impl<'a> SessionContext<'a> {
             .as_ref()
             .and_then(|attribution| attribution.credential.as_ref());
         if let Some(named) = named_credential {
-            bind_credential(writes, &session.key, &mut session.known.traits, named);
+            bind_credential(tx.writes, &session.key, &mut session.known.traits, named);
         } else if let Some(holder) = credential_holder {
-            context.inherited_credential =
-                writes.read(Table::Members, &sets::bound_credential(&holder))?;
+            context.inherited_credential = tx
+                .writes
+                .read(Table::Members, &sets::bound_credential(&holder))?;
         }
-        bind_child(writes, event, tenant)?;
+        bind_child(tx.writes, event, tenant)?;
 
         Ok(context)
     }

@@ -1,6 +1,7 @@
 //! How an event relates to earlier entries. Its decision states that, so that no reader has to work
 //! it out from the entries that it has.
 
+use crate::state::Tx;
 use proofline_proto::{feature::Feature, v1};
 use v1::event::Body;
 use v1::{CallResult, ExceededLimit, OutcomeStatus};
@@ -36,16 +37,18 @@ impl Observation<'_> {
     /// Resolves the relations that do not depend on the verdict.
     pub(super) fn relate(
         &mut self,
-        ledger: &mut Ledger,
-        writes: &mut WriteSet<'_>,
+        tx: &mut Tx<'_, '_>,
         sources: Sources<'_>,
     ) -> Result<(), StoreFault> {
         let event = self.event;
         let mut relations = v1::Relations::default();
 
-        if let Some(session) = sources.slot.and_then(|slot| ledger.sessions.at_mut(slot)) {
+        if let Some(session) = sources
+            .slot
+            .and_then(|slot| tx.ledger.sessions.at_mut(slot))
+        {
             let digest = identity_digest(event, &self.inherited.credential_id);
-            relations.new_identity = session.note_identity(writes, &digest);
+            relations.new_identity = session.note_identity(tx.writes, &digest);
         }
         let names_parent = event
             .session
@@ -57,9 +60,10 @@ impl Observation<'_> {
         {
             relations.spawned_by.clone_from(&above.id);
         }
-        if relations.new_identity && Feature::ContainmentFollowsWork.is_in(ledger.log.version) {
+        if relations.new_identity && Feature::ContainmentFollowsWork.is_in(tx.ledger.log.version) {
             let (tenant, session) = (&event.tenant_id, event.session_id());
-            let senders = containment::senders(&mut ledger.sessions, writes, tenant, session)?;
+            let senders =
+                containment::senders(&mut tx.ledger.sessions, tx.writes, tenant, session)?;
             relations.handed_off_by = senders.into_iter().next().unwrap_or_default();
         }
 
@@ -70,7 +74,7 @@ impl Observation<'_> {
             .filter(|it| self.amount > 0 && it.purpose != self.facts.purpose)
         {
             purposes.retain(|purpose| purpose.purpose_id != self.facts.purpose);
-            purposes.extend(writes.read(
+            purposes.extend(tx.writes.read(
                 Table::Purposes,
                 &key::scoped(&event.tenant_id, &intent.purpose),
             )?);
@@ -86,10 +90,10 @@ impl Observation<'_> {
         match (&event.body, sources.intent) {
             (Some(Body::ActionOutcome(outcome)), Some(intent)) => {
                 relations.call_index = intent.resolves().0;
-                relations.set_result(self.end_call(writes, outcome, intent));
+                relations.set_result(self.end_call(tx.writes, outcome, intent));
             }
             (Some(Body::DataAccess(access)), _) => {
-                if let Some(call) = self.blocked_call_of(ledger, writes, access)? {
+                if let Some(call) = self.blocked_call_of(tx.ledger, tx.writes, access)? {
                     relations.call_index = call;
                     relations.set_result(CallResult::Ran);
                     self.ran_despite_block = true;

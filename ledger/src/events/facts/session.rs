@@ -1,5 +1,6 @@
 //! Facts about a session and its ancestors.
 
+use crate::state::Tx;
 use proofline_proto::{feature::Feature, v1};
 use v1::event::Body;
 
@@ -10,7 +11,6 @@ use crate::ids::UnixNanos;
 use crate::limits::{RECENT_NS, SESSION_DEPTH_MAX, session_list_max};
 use crate::model::act::EventSummary;
 use crate::model::event::is_identifier;
-use crate::state::Ledger;
 use crate::state::log::Log;
 use crate::state::session::{SessionClaim, Slot};
 use crate::storage::fact_rows::{
@@ -68,8 +68,7 @@ impl SessionState {
     /// Opens the session in a slot for an event of `agent`. Its rows are those of `tenant`: see
     /// [`crate::model::event::facts_tenant`].
     pub(super) fn open(
-        ledger: &mut Ledger,
-        writes: &mut WriteSet<'_>,
+        tx: &mut Tx<'_, '_>,
         event: &v1::Event,
         (tenant, agent): (&str, &str),
         slot: Option<Slot>,
@@ -80,26 +79,26 @@ impl SessionState {
         };
 
         let key = key::scoped(tenant, claim.id);
-        let mut known = ledger.sessions.take_traits(slot);
-        known.read(writes, writes.find(Table::SessionTraits, &key)?)?;
+        let mut known = tx.ledger.sessions.take_traits(slot);
+        known.read(tx.writes, tx.writes.find(Table::SessionTraits, &key)?)?;
         let traits = &mut known.traits;
-        let counts = TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &key)?;
+        let counts = TrackedRow::<SessionCounts>::read(tx.writes, Table::SessionCounts, &key)?;
 
         let had_no_parent = traits.above.is_empty();
         if had_no_parent {
             // A spawn may be recorded long after the child session started.
-            traits.above = parent_of(writes, claim, &key, agent)?;
+            traits.above = parent_of(tx.writes, claim, &key, agent)?;
         }
 
-        let mut ancestors = load_ancestors(writes, claim, (tenant, agent), &traits.above)?;
+        let mut ancestors = load_ancestors(tx.writes, claim, (tenant, agent), &traits.above)?;
         let confirmed = ancestors.iter_mut().take_while(|it| it.is_vouched);
         for (depth, ancestor) in (1..).zip(confirmed) {
-            ancestor.scope = open_scope(&ledger.log, writes, &ancestor.key, depth)?;
+            ancestor.scope = open_scope(&tx.ledger.log, tx.writes, &ancestor.key, depth)?;
         }
 
         let scope = session_scope::of(&key, &counts.now.scope);
         if had_no_parent && !ancestors.is_empty() {
-            reach_from_below(writes, &scope, &counts.now, &ancestors)?;
+            reach_from_below(tx.writes, &scope, &counts.now, &ancestors)?;
         }
 
         Ok(Some(Self {
@@ -114,10 +113,11 @@ impl SessionState {
     }
 
     /// Writes the rows that changed.
-    pub(super) fn write(mut self, ledger: &mut Ledger, writes: &mut WriteSet<'_>) {
-        self.counts.write(writes);
-        self.known.write(writes, &self.key, &mut ledger.scratch.row);
-        ledger.sessions.keep_traits(self.slot, self.known);
+    pub(super) fn write(mut self, tx: &mut Tx<'_, '_>) {
+        self.counts.write(tx.writes);
+        self.known
+            .write(tx.writes, &self.key, &mut tx.ledger.scratch.row);
+        tx.ledger.sessions.keep_traits(self.slot, self.known);
     }
 
     /// Adds the event to the session, and fills in the session's facts.

@@ -1,5 +1,6 @@
 //! The state changes of an event that have to wait for its verdict.
 
+use crate::state::Tx;
 use proofline_proto::{feature::Feature, v1};
 
 use super::call_totals::CallTotalsRow;
@@ -39,14 +40,13 @@ impl Observation<'_> {
     /// unknown purpose, which say nothing new about the agent.
     pub(crate) fn settle(
         mut self,
-        ledger: &mut Ledger,
-        writes: &mut WriteSet<'_>,
+        tx: &mut Tx<'_, '_>,
         decision: &v1::Decision,
         contained: DeniedByContainment,
     ) -> Result<Box<v1::Facts>, StoreFault> {
-        let index = ledger.log.next();
+        let index = tx.ledger.log.next();
         let is_denied = decision.verdict() == v1::Verdict::Deny;
-        let is_first_denial = self.add_to_call(ledger, writes, decision)?;
+        let is_first_denial = self.add_to_call(tx.ledger, tx.writes, decision)?;
         let counted = CounterUpdate {
             // History has no verdict, nor has a report that no rule stops and no map has read.
             is_allowed: matches!(
@@ -58,46 +58,47 @@ impl Observation<'_> {
                 && !is_self_test(self.event)
                 && is_denied
                 && contained == DeniedByContainment::No
-                && !(self.facts.purpose_unknown() && is_only_for_purpose(ledger, decision)),
+                && !(self.facts.purpose_unknown() && is_only_for_purpose(tx.ledger, decision)),
         };
 
         // An approved access counts as known, even if it is self-reported.
-        let is_approved = Feature::ApprovedAccessIsKnown.is_in(ledger.log.version)
+        let is_approved = Feature::ApprovedAccessIsKnown.is_in(tx.ledger.log.version)
             && decision
                 .findings
                 .iter()
                 .any(|finding| finding.kind() == v1::FindingKind::Approved);
-        let is_known = is_approved || is_vouched_for(self.event, ledger.log.version);
-        if counted.is_allowed && is_known && self.may_teach && teaches_baseline(ledger, decision) {
-            self.learn(writes, ledger.log.version)?;
+        let is_known = is_approved || is_vouched_for(self.event, tx.ledger.log.version);
+        if counted.is_allowed && is_known && self.may_teach && teaches_baseline(tx.ledger, decision)
+        {
+            self.learn(tx.writes, tx.ledger.log.version)?;
         }
 
-        self.count_in_session(counted, ledger.log.version);
+        self.count_in_session(counted, tx.ledger.log.version);
         self.remember_call(decision);
         if let Some(row) = &mut self.agent {
             row.now.denied = add(row.now.denied, u64::from(counted.is_denied));
         }
 
         if self.is_intent {
-            self.record_intent(writes, index, counted);
+            self.record_intent(tx.writes, index, counted);
         }
         if self.relations.is_some() {
-            self.settle_blocked(writes, index, decision)?;
+            self.settle_blocked(tx.writes, index, decision)?;
         }
         if let Some(intent) = self.resolves
             && !self.event.history
         {
-            writes.remove(
+            tx.writes.remove(
                 Table::Unresolved,
                 sets::unresolved(&self.event.tenant_id, intent),
             );
         }
 
         if let Some(session) = self.session {
-            session.write(ledger, writes);
+            session.write(tx);
         }
         if let Some(row) = &self.agent {
-            row.write(writes);
+            row.write(tx.writes);
         }
 
         Ok(self.facts)

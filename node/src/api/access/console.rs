@@ -8,61 +8,19 @@ use proofline_ledger::limits::ACCESS_TEXT_BYTES_MAX;
 use proofline_proto::v1::{NamedReader, Role, RoleGrant};
 use prost::Message as _;
 
-use super::{Caller, Rpc, TenantScope};
+use super::{Caller, Rpc, TenantScope, rpc::ConsoleAccess};
 
 /// Returns whether a holder of the role may make this call, for a person or for itself.
 pub(super) fn permits(person: Option<&NamedReader>, rpc: Rpc, scope: TenantScope<'_>) -> bool {
     let covers = |tenants: &[String]| tenants.iter().any(|tenant| scope.is_covered_by(tenant));
 
-    match rpc {
-        // Content and commands need a person: the console cannot make these calls for itself.
-        Rpc::GetPayload | Rpc::GetApprovalPayload | Rpc::ReadPayloads | Rpc::SearchPayloads => {
-            person.is_some_and(|person| {
-                covers(&person.tenant_ids) && covers(&person.content_tenant_ids)
-            })
+    match rpc.console_access() {
+        ConsoleAccess::Never => false,
+        ConsoleAccess::Tenants => person.is_none_or(|it| covers(&it.tenant_ids)),
+        ConsoleAccess::Person => person.is_some_and(|it| covers(&it.tenant_ids)),
+        ConsoleAccess::Content => {
+            person.is_some_and(|it| covers(&it.tenant_ids) && covers(&it.content_tenant_ids))
         }
-        Rpc::SubmitPasskeyCommand => person.is_some_and(|person| covers(&person.tenant_ids)),
-        Rpc::GetEntry
-        | Rpc::ReadEntries
-        | Rpc::ReadRecentFacts
-        | Rpc::ListSessions
-        | Rpc::ListSession
-        | Rpc::GetSessionProof
-        | Rpc::TraceLineage
-        | Rpc::GetFacts
-        | Rpc::FindSessions
-        | Rpc::CountKeys
-        | Rpc::FollowTenant
-        | Rpc::AfterContainment
-        | Rpc::GetRegistrations
-        | Rpc::ReadTenantRecord
-        | Rpc::ProveRows
-        | Rpc::ProveSigners
-        | Rpc::GetContainmentStatus
-        | Rpc::WatchContainment
-        | Rpc::ListAgents
-        | Rpc::ListCollectors
-        | Rpc::ClusterStatus
-        | Rpc::ListContainments
-        | Rpc::ListOutlets
-        | Rpc::ListDeliveries
-        | Rpc::GetRules
-        | Rpc::ListApprovals
-        | Rpc::ListUnresolved
-        | Rpc::ListServers
-        | Rpc::ListTools
-        | Rpc::ListPurposes
-        | Rpc::ListIncidents
-        | Rpc::ListHolds
-        | Rpc::ListOperators
-        | Rpc::ListGrants
-        | Rpc::ListLossReports
-        | Rpc::FindIssuers
-        | Rpc::GetErasure
-        | Rpc::PreviewRelease
-        | Rpc::ListPseudonymKeys
-        | Rpc::GetRetention => person.is_none_or(|person| covers(&person.tenant_ids)),
-        _ => false,
     }
 }
 

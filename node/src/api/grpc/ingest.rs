@@ -10,7 +10,7 @@ use proofline_ledger::{
 };
 use proofline_proto::v1::{GetCallRequest, GetCallResponse};
 use proofline_proto::{
-    Reason, clock,
+    Reason,
     peer::{item, propose_response},
     v1::{
         AppendRequest, AppendResponse, AwaitApprovalsRequest, AwaitApprovalsResponse, Batch,
@@ -21,6 +21,7 @@ use proofline_proto::{
         event::Body, ingest_server::Ingest,
     },
 };
+use proofline_util::clock;
 use prost::Message as _;
 use tonic::{Request, Status, Streaming};
 

@@ -10,11 +10,12 @@ use std::{
 
 use arc_swap::ArcSwap;
 use proofline_proto::{
-    Reason, durable,
+    Reason,
     v1::{
         self, cluster_client::ClusterClient, control_client::ControlClient, logs_client::LogsClient,
     },
 };
+use proofline_util::durable;
 use tonic::{Code, Response, Status, transport::Channel};
 use tonic_types::StatusExt as _;
 

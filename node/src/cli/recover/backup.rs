@@ -9,7 +9,9 @@ use std::{
 
 use proofline_backup::continuation_warning;
 use proofline_ledger::listing;
-use proofline_proto::{durable, logs, shell, v1};
+use proofline_proto::{logs, v1};
+use proofline_text::shell;
+use proofline_util::durable;
 
 use super::{
     payloads::{self, RestoredPayloads},

@@ -10,11 +10,11 @@ use std::{
 use proofline_ledger::{
     EntryIndex, Frontier, Hash, LogHash, LogTree, TreeHash as _, TreeSize, entry, listing, signed,
 };
-use proofline_proto::text_file::restore_text;
 use proofline_proto::{
     logs,
     v1::{self, command::Action},
 };
+use proofline_text::text_file::restore_text;
 use proofline_verifier::{Checkpoint, SignedNote, TreeHash as _};
 use serde_json::Value;
 

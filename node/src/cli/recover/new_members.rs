@@ -9,7 +9,8 @@
 use std::{collections::BTreeMap, fs, io, path::Path};
 
 use proofline_ledger::{cosigners, listing};
-use proofline_proto::{durable, v1};
+use proofline_proto::v1;
+use proofline_util::durable;
 use prost::Message as _;
 
 use super::refuse;

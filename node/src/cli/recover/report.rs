@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use proofline_ledger::TreeSize;
-use proofline_proto::{logs, shell::quote, v1::Loss};
+use proofline_proto::{logs, v1::Loss};
+use proofline_text::shell::quote;
 
 use super::checkpoints::{CheckpointRelation, KnownCheckpoints};
 

@@ -4,7 +4,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proofline_proto::durable;
+use proofline_util::durable;
 
 use super::{
     PutCertificateError,

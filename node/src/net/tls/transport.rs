@@ -106,7 +106,7 @@ impl Transport {
                 name: name.clone(),
                 address: address.clone(),
             })?
-            .user_agent(proofline_proto::user_agent::own())
+            .user_agent(proofline_util::user_agent::own())
             .expect("a version is printable")
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)

@@ -20,7 +20,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proofline_proto::durable;
+use proofline_util::durable;
 
 use super::{
     RaftLogError,

@@ -17,7 +17,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proofline_proto::durable;
+use proofline_util::durable;
 
 const BLOCK_BYTES: usize = 32_768;
 const HEADER_BYTES: usize = 7;

@@ -14,7 +14,7 @@ use std::{
 
 use proofline_ledger::{ChunkHasher, LogEnd, SuccessionError};
 use proofline_ledger::{Ledger, Outcome, RecentKeys, Refusal, StoreFault, TreeSize};
-use proofline_proto::clock;
+use proofline_util::clock;
 use thiserror::Error;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 

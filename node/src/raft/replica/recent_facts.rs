@@ -14,10 +14,8 @@ use std::{
 
 use parking_lot::Mutex;
 use proofline_ledger::limits::RECENT_EVENTS_MAX;
-use proofline_proto::{
-    durable,
-    v1::{IndexedEntry, RecentFactsPage},
-};
+use proofline_proto::v1::{IndexedEntry, RecentFactsPage};
+use proofline_util::durable;
 use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 

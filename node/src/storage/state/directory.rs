@@ -4,7 +4,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use proofline_proto::durable;
+use proofline_util::durable;
 
 use super::StoreError;
 

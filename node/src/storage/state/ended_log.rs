@@ -7,7 +7,8 @@ use proofline_ledger::{
     ChunkHasher, EntryIndex, Inheritance, LogTree, StartingState, StoreFault, TreeSize, close_log,
     listing,
 };
-use proofline_proto::{durable, logs, v1};
+use proofline_proto::{logs, v1};
+use proofline_util::durable;
 use proofline_verifier::{self as verifier, TreeHash as _};
 
 use super::{

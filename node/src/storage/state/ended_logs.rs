@@ -17,7 +17,7 @@ use std::{
 
 use parking_lot::Mutex;
 use proofline_ledger::listing;
-use proofline_proto::durable;
+use proofline_util::durable;
 
 use super::{
     SnapshotFiles, StoreError,

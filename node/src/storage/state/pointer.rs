@@ -10,7 +10,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-use proofline_proto::durable;
+use proofline_util::durable;
 use serde::{Deserialize, Serialize};
 
 use super::StoreError;

@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf, sync::Arc};
 use proofline_ledger::{
     Changes, Direction, KeyRange, Row, Store, StoreFault, Table, WritableStore, listing,
 };
-use proofline_proto::durable;
+use proofline_util::durable;
 
 use super::{
     EndedLogs, ReplayTarget, SharedState, StateDb, StoreError, database::Caches,

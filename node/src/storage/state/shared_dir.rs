@@ -22,7 +22,8 @@ use std::{
 };
 
 use proofline_ledger::{EntryIndex, Frontier, LogHash, TreeHash as _, listing};
-use proofline_proto::{durable, logs, v1};
+use proofline_proto::{logs, v1};
+use proofline_util::durable;
 
 use super::{EndedLog, SnapshotFiles, StoreError, database};
 

@@ -261,7 +261,7 @@ fn erasure_rewrites_files_of_expired_payloads() {
 }
 
 /// `make faults` runs these.
-mod under_load {
+mod faults {
     use super::*;
 
     #[test]

@@ -67,15 +67,6 @@ async fn relies_on(apply_version: u32, signers: &[u8], configured: &[u64]) -> bo
 }
 
 #[tokio::test]
-async fn only_a_majority_of_known_nodes_vouches() {
-    assert!(relies_on(4, &[2, 3], &[2, 3, 4]).await);
-    assert!(!relies_on(4, &[2, 3], &[2, 3, 4, 5]).await);
-    assert!(!relies_on(4, &[1, 2, 3], &[3, 4, 5]).await, "retired ones");
-    assert!(!relies_on(4, &[2], &[2]).await, "the sender alone");
-    assert!(!relies_on(3, &[2, 3], &[2, 3, 4]).await, "an older log");
-}
-
-#[tokio::test]
 async fn entries_after_the_checkpoint_are_checked_first() {
     let mut node = snapshot(4, &[2, 3]);
     forge_batch(&mut node, 11);
@@ -105,4 +96,17 @@ async fn unchecked_history_outlasts_a_restart() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     running.cosign(node.tree(SIZE), SIZE).await.unwrap();
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_majority_of_known_nodes_vouches() {
+        assert!(relies_on(4, &[2, 3], &[2, 3, 4]).await);
+        assert!(!relies_on(4, &[2, 3], &[2, 3, 4, 5]).await);
+        assert!(!relies_on(4, &[1, 2, 3], &[3, 4, 5]).await, "retired ones");
+        assert!(!relies_on(4, &[2], &[2]).await, "the sender alone");
+        assert!(!relies_on(3, &[2, 3], &[2, 3, 4]).await, "an older log");
+    }
 }

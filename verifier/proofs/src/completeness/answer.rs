@@ -16,7 +16,7 @@ use super::key_range::{ListRange, OpenList};
 use super::page_entries::{AnswerEntry, Commitment, CommitmentError, PageEntryError, limit};
 use super::query::{LineageQuery, LineageQueryError};
 use super::set_proof::{SetProofError, fold_set};
-use super::walk::{LineageEdge, LineageNode, Walk, WalkError};
+use super::traversal::{LineageEdge, LineageNode, Traversal, TraversalError};
 use super::window;
 use crate::coordinate::{EntryIndex, TreeSize};
 use crate::entry::LogEntry;
@@ -97,7 +97,7 @@ struct AnswerState {
     question: LineageQuery,
     commitment_index: u64,
     commitment: Option<Commitment>,
-    walk: Walk,
+    traversal: Traversal,
     open: Option<OpenList>,
     /// The next expected index, in a query over all entries.
     next: EntryIndex,
@@ -269,7 +269,7 @@ impl AnswerState {
         let message = page.question.clone().ok_or(LineageQueryError::Missing)?;
         let question = LineageQuery::parse(&message)?;
         Ok(Self {
-            walk: Walk::new(&question),
+            traversal: Traversal::new(&question),
             next: question.from,
             message,
             question,
@@ -356,7 +356,7 @@ impl AnswerState {
         if let Some(range) = page.ranges.first() {
             let key = range.key.as_ref().and_then(EntryKey::parse);
             return Err(key.map_or(AnswerFault::OtherAnswer("list"), |key| {
-                WalkError::StrayList(key).into()
+                TraversalError::StrayList(key).into()
             }));
         }
 
@@ -408,11 +408,11 @@ impl AnswerState {
 
         // The traversal learns keys and edges from the proven entries, never from the node.
         for index in self.in_window(included) {
-            if self.walk.has_entry(index) {
+            if self.traversal.has_entry(index) {
                 return Err(PageEntryError::Repeated(index).into());
             }
             if let Some(answer_entry) = included.get(&index.0) {
-                self.walk.record_entry(index, &answer_entry.entry);
+                self.traversal.record_entry(index, &answer_entry.entry);
             }
         }
 
@@ -440,15 +440,15 @@ impl AnswerState {
                 list
             }
             None => {
-                match self.walk.expected() {
+                match self.traversal.expected() {
                     Some(expected) if expected != range.key => {
-                        return Err(WalkError::OtherList {
+                        return Err(TraversalError::OtherList {
                             found: range.key.clone(),
                             expected,
                         }
                         .into());
                     }
-                    None => return Err(WalkError::StrayList(range.key.clone()).into()),
+                    None => return Err(TraversalError::StrayList(range.key.clone()).into()),
                     Some(_) => {}
                 }
                 OpenList::begin(range, &self.question)?
@@ -457,15 +457,15 @@ impl AnswerState {
 
         // Every listed entry must have been delivered, and must really carry the key.
         for index in OpenList::in_window(range, &self.question) {
-            if !self.walk.has_entry(index) {
+            if !self.traversal.has_entry(index) {
                 return Err(PageEntryError::Missing(index).into());
             }
-            self.walk.take(index)?;
+            self.traversal.take(index)?;
             listed.insert(index);
         }
 
         if list.is_finished(&self.question) {
-            self.walk.close_list();
+            self.traversal.close_list();
         } else {
             self.open = Some(list);
         }
@@ -477,9 +477,9 @@ impl AnswerState {
         if let Some(list) = &self.open {
             return Err(list.truncation_error().into());
         }
-        self.walk
-            .expected()
-            .map_or(Ok(()), |missing| Err(WalkError::NoList(missing).into()))
+        self.traversal.expected().map_or(Ok(()), |missing| {
+            Err(TraversalError::NoList(missing).into())
+        })
     }
 
     /// Checks that a page has no extraneous entries.
@@ -532,7 +532,7 @@ impl AnswerState {
         );
 
         self.entries += found.len() as u64;
-        let (nodes, edges) = self.walk.drain_found();
+        let (nodes, edges) = self.traversal.drain_found();
         VerifiedPage {
             number: page.number,
             is_last: page.last,
@@ -589,7 +589,7 @@ impl AnswerState {
                 from: list.position,
             },
             None => AnswerExtent::CutShort {
-                list: self.walk.expected(),
+                list: self.traversal.expected(),
                 from: 0,
             },
         }

@@ -8,7 +8,7 @@ use super::map::MapError;
 use super::page_entries::{CommitmentError, PageEntryError};
 use super::query::LineageQueryError;
 use super::set_proof::SetProofError;
-use super::walk::WalkError;
+use super::traversal::TraversalError;
 use super::window::WindowError;
 use crate::check::{CheckName, Outcome, Refusal};
 use crate::coordinate::EntryIndex;
@@ -85,7 +85,7 @@ pub enum AnswerFault {
     PageEntry(#[from] PageEntryError),
     /// The answer has missing or extraneous lists.
     #[error(transparent)]
-    Walk(#[from] WalkError),
+    Traversal(#[from] TraversalError),
     /// The events do not match their signed batches.
     #[error(transparent)]
     Batch(#[from] BatchPartError),
@@ -126,8 +126,8 @@ impl AnswerFault {
             Self::Map(_) => CheckName::KeysMap,
             Self::Range(_) => CheckName::KeyRanges,
             Self::PageEntry(_) => CheckName::PageEntries,
-            Self::Walk(WalkError::NotCarried { .. }) => CheckName::KeysCarried,
-            Self::Walk(_) => CheckName::Walk,
+            Self::Traversal(TraversalError::NotCarried { .. }) => CheckName::KeysCarried,
+            Self::Traversal(_) => CheckName::Walk,
             Self::Batch(error) => error.check(),
             Self::LogMissing(_) | Self::LogCut(_) | Self::EndUnknown(_) => CheckName::Logs,
         }
@@ -149,7 +149,7 @@ impl Refusal for AnswerFault {
             | Self::Map(_)
             | Self::Range(_)
             | Self::PageEntry(_)
-            | Self::Walk(_)
+            | Self::Traversal(_)
             | Self::LogMissing(_)
             | Self::LogCut(_) => Outcome::Failed,
             Self::Batch(error) => error.outcome(),

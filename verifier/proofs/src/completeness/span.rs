@@ -16,7 +16,7 @@ use super::fault::{AnswerError, AnswerFault};
 use super::key::EntryKey;
 use super::query::{LineageQuery, LineageQueryError, STARTS_MAX};
 use super::segment::LogSegment;
-use super::walk::Walk;
+use super::traversal::Traversal;
 use crate::coordinate::EntryIndex;
 use crate::policy::{LogEnd, Policy};
 use crate::trust::VerifiedCheckpoint;
@@ -40,7 +40,7 @@ pub struct SpanVerifier {
     /// The first answer of the newest log that has responded.
     newest: Option<AnswerSummary>,
     /// Set only for a query by key over several logs.
-    walk: Option<Walk>,
+    traversal: Option<Traversal>,
     /// For each log and received list, the indexes within the window.
     lists: BTreeMap<u32, BTreeMap<EntryKey, Vec<u64>>>,
     pages: u64,
@@ -84,7 +84,7 @@ impl SpanVerifier {
             part: None,
             stretches: Vec::new(),
             newest: None,
-            walk: None,
+            traversal: None,
             lists: BTreeMap::new(),
             pages: 0,
             too_narrow: None,
@@ -263,8 +263,8 @@ impl SpanVerifier {
             self.part = Some(part);
         }
 
-        if let Some(walk) = &mut self.walk {
-            (verified.nodes, verified.edges) = walk.drain_found();
+        if let Some(traversal) = &mut self.traversal {
+            (verified.nodes, verified.edges) = traversal.drain_found();
         }
         Ok(verified)
     }
@@ -323,7 +323,7 @@ impl SpanVerifier {
         let question =
             LineageQuery::parse(page.question.as_ref().ok_or(LineageQueryError::Missing)?)?;
         if self.stretches.is_empty() && self.first < self.last && !question.starts.is_empty() {
-            self.walk = Some(Walk::new(&question));
+            self.traversal = Some(Traversal::new(&question));
         }
         self.stretches
             .push(LogSegment::new(checkpoint, question.from, question.to));
@@ -336,15 +336,15 @@ impl SpanVerifier {
         let Some(stretch) = self.stretches.get_mut((log - self.first) as usize) else {
             return;
         };
-        if let Some(walk) = &mut self.walk {
+        if let Some(traversal) = &mut self.traversal {
             verified.beside.extend(
                 verified
                     .found
-                    .extract_if(.., |found| walk.has_entry(found.entry.index)),
+                    .extract_if(.., |found| traversal.has_entry(found.entry.index)),
             );
             verified
                 .entries()
-                .for_each(|entry| walk.record_entry(entry.index, entry));
+                .for_each(|entry| traversal.record_entry(entry.index, entry));
 
             for (key, range) in page
                 .ranges
@@ -410,11 +410,11 @@ impl SpanVerifier {
             return Ok(Some((next, self.query_for(next))));
         }
 
-        let Some(walk) = &mut self.walk else {
+        let Some(traversal) = &mut self.traversal else {
             return Ok(None);
         };
         // The traversal then advances as far as all logs have supplied its lists.
-        while let Some(key) = walk.expected() {
+        while let Some(key) = traversal.expected() {
             let list = |segment: &LogSegment| self.lists.get(&segment.log())?.get(&key);
             if let Some(lacking) = self
                 .stretches
@@ -427,8 +427,8 @@ impl SpanVerifier {
                 .iter()
                 .filter_map(list)
                 .flatten()
-                .try_for_each(|index| walk.take(EntryIndex(*index)))?;
-            walk.close_list();
+                .try_for_each(|index| traversal.take(EntryIndex(*index)))?;
+            traversal.close_list();
         }
         Ok(None)
     }
@@ -461,9 +461,9 @@ impl SpanVerifier {
         let mut starts = Vec::new();
         let mut bytes = 0;
         for key in self
-            .walk
+            .traversal
             .iter()
-            .flat_map(Walk::pending)
+            .flat_map(Traversal::pending)
             .filter(lacks)
             .map(EntryKey::to_message)
         {

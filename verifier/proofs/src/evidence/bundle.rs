@@ -106,11 +106,11 @@ pub fn check_bundle<'a>(
 ) -> Checked<(ProvenBundle<'a>, Option<ProvenWalk>)> {
     let mut checklist = begin(EvidenceKind::Evidence, &CHECKS, held);
     checklist.not_proven.extend(NOT_PROVEN);
-    let proven = walk(&mut checklist, file, policy, held, on_page);
+    let proven = run_checks(&mut checklist, file, policy, held, on_page);
     (checklist, proven)
 }
 
-fn walk<'a>(
+fn run_checks<'a>(
     checklist: &mut Checklist,
     file: &'a [u8],
     policy: &Policy,

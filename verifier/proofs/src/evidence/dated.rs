@@ -70,10 +70,10 @@ impl<'a> DatedProof<'a> {
             CheckName::Consistency,
         ];
         let mut checklist = Checklist::new(super::recognise(self.proof), &checks);
-        self.walk(&mut checklist, policy).ok_or(checklist)
+        self.run_checks(&mut checklist, policy).ok_or(checklist)
     }
 
-    fn walk(self, checklist: &mut Checklist, policy: &Policy) -> Option<ProvenDates> {
+    fn run_checks(self, checklist: &mut Checklist, policy: &Policy) -> Option<ProvenDates> {
         let own = checkpoint_in(self.proof).and_then(|note| Checkpoint::parse_note(&note).ok());
         let parsed = decode_file::<v1::ProofDates>("ProofDates", self.dates)
             .and_then(|dates| Ok((dates, part(own, "checkpoint")?)));

@@ -121,11 +121,11 @@ pub fn check_inherited_rows(
         CheckName::RowsInclusion,
     ];
     let mut checklist = begin(EvidenceKind::InheritedRows, &checks, held);
-    let proven = walk(&mut checklist, file, policy, held);
+    let proven = run_checks(&mut checklist, file, policy, held);
     (checklist, proven)
 }
 
-fn walk(
+fn run_checks(
     checklist: &mut Checklist,
     file: &[u8],
     policy: &Policy,

@@ -44,7 +44,7 @@ pub fn check_cose_receipt(
     names.push(CheckName::Entries);
     let mut checklist = Checklist::new(Some(EvidenceKind::CoseReceipt), &names);
 
-    let (proven, authority) = walk(&mut checklist, file, entry, policy, held).unzip();
+    let (proven, authority) = run_checks(&mut checklist, file, entry, policy, held).unzip();
 
     let requires_quorum = policy.quorum() != &Quorum::NotAsked;
     checklist
@@ -68,7 +68,7 @@ enum SizeAuthority {
     ByLogKey,
 }
 
-fn walk(
+fn run_checks(
     checklist: &mut Checklist,
     file: &[u8],
     entry: Option<&[u8]>,

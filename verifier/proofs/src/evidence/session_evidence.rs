@@ -133,7 +133,7 @@ pub fn check_session_evidence(
         NotProven::DecisionsRight,
         NotProven::UnsentEvents,
     ]);
-    let proven = walk(&mut checklist, file, policy, held);
+    let proven = run_checks(&mut checklist, file, policy, held);
     (checklist, proven)
 }
 
@@ -153,7 +153,7 @@ struct VerifiedParts {
     seal: Option<EntryIndex>,
 }
 
-fn walk(
+fn run_checks(
     checklist: &mut Checklist,
     file: &[u8],
     policy: &Policy,

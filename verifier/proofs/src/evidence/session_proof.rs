@@ -88,11 +88,11 @@ pub fn check_session_proof(
 ) -> Checked<ProvenEntry> {
     let mut checklist = begin(EvidenceKind::SessionProof, &CHECKS, held);
     checklist.not_proven.push(NotProven::SessionSizeNewest);
-    let proven = walk(&mut checklist, file, policy, held);
+    let proven = run_checks(&mut checklist, file, policy, held);
     (checklist, proven)
 }
 
-fn walk(
+fn run_checks(
     checklist: &mut Checklist,
     file: &[u8],
     policy: &Policy,

@@ -19,11 +19,11 @@ pub fn check_tlog_proof(
         &[CheckName::LogInclusion, CheckName::Entries],
         held,
     );
-    let proven = walk(&mut checklist, file, policy, held);
+    let proven = run_checks(&mut checklist, file, policy, held);
     (checklist, proven)
 }
 
-fn walk(
+fn run_checks(
     checklist: &mut Checklist,
     file: &[u8],
     policy: &Policy,

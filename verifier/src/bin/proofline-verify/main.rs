@@ -10,8 +10,8 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Parser as _;
-use proofline_proto::durable::{IfExists, Readers, write_export};
-use proofline_proto::text_file::{read_evidence, read_lines};
+use proofline_text::text_file::{read_evidence, read_lines};
+use proofline_util::durable::{IfExists, Readers, write_export};
 use proofline_verifier::{
     ConsistencyProof, FileReports, HeldCheckpoint, HtmlReport, Integrity, KeyError, Policy,
     PolicyError, PolicyLineError, Report, TimestampRoots, escape, escape_json, verify,

@@ -341,7 +341,7 @@ fn report(files: &[RequestFile], outcomes: &[AdmissionResult]) -> CommandOutput 
         if let AdmissionResult::Pending { .. } = outcome {
             text.push_str(&format!(
                 "\nnext: proofline access admit {}\n",
-                proofline_proto::shell::quote(&file.path.to_string_lossy())
+                proofline_text::shell::quote(&file.path.to_string_lossy())
             ));
         }
     }

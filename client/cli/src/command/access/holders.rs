@@ -5,10 +5,8 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
 use proofline_joining::{RootStore, passphrase};
-use proofline_proto::{
-    shell::quote,
-    v1::{self, command::Action},
-};
+use proofline_proto::v1::{self, command::Action};
+use proofline_text::shell::quote;
 use proofline_verifier::escape;
 use proofline_views::{
     Connection,

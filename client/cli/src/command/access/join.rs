@@ -16,7 +16,7 @@ use proofline_joining::{
     Certificates, ExternalTls, Fingerprint, JoinRequest, JoinResponse, KeyFiles, RequestedIdentity,
     Role, TlsDirectory, write_private,
 };
-use proofline_proto::{shell::quote, text_file::read_text};
+use proofline_text::{shell::quote, text_file::read_text};
 use proofline_verifier::escape;
 use proofline_views::report::admin::{JoinReport, JoinRequestReport};
 

@@ -7,7 +7,7 @@ use clap::Subcommand;
 use ed25519_dalek::SigningKey;
 use proofline_client::{generate_key, lock_key, write_key, write_pem};
 use proofline_joining::new_passphrase;
-use proofline_proto::durable::{self, IfExists};
+use proofline_util::durable::{self, IfExists};
 use proofline_views::{Connection, report::admin::KeyReport};
 use zeroize::Zeroizing;
 

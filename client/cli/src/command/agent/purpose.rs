@@ -8,10 +8,10 @@ use std::{
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use proofline_proto::{
-    clock,
     units::DAY_NS,
     v1::{self, command::Action},
 };
+use proofline_util::clock;
 use proofline_verifier::{LogEntry, escape, model::call::session_id, rfc3339_of_nanoseconds};
 use proofline_views::{
     self as views, Connection,

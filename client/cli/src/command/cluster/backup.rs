@@ -13,13 +13,11 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::{ArgGroup, Args};
 use indicatif::{HumanBytes, ProgressBar};
 use proofline_backup::{Address, Manifest, continuation_warning, has_conditional_writes};
-use proofline_client::{
+use proofline_backup_engine::{
     Backup, BackupReport, BackupUpdateError, PayloadBackupCheck, PayloadBackupReport,
 };
-use proofline_proto::{
-    shell,
-    v1::{self, BackupContent},
-};
+use proofline_proto::v1::{self, BackupContent};
+use proofline_text::shell;
 use proofline_verifier::EntryError;
 use proofline_views::{
     Connection,
@@ -135,14 +133,7 @@ fn open_with_payloads(arguments: &BackupArguments) -> Result<Backup> {
     };
 
     ensure!(
-        Address::parse(&arguments.directory)?
-            .tile_directory()
-            .is_none(),
-        "a backup that an earlier release began keeps its payloads with it: for --payloads-to, \
-         begin a new one"
-    );
-    ensure!(
-        *place == arguments.directory || !backup.try_has_payloads()?,
+        *place == arguments.directory || !backup.has_payloads()?,
         "this backup holds payloads itself: move its folder `payloads` to {} first",
         place.display()
     );
@@ -166,7 +157,7 @@ fn ensure_payloads_are_kept_up(arguments: &BackupArguments, backup: &Backup) -> 
     match &arguments.keys {
         Some(keys) => backup.check_payload_places(keys)?,
         None => ensure!(
-            !backup.try_has_payloads()?,
+            !backup.has_payloads()?,
             "this backup holds payloads, which erasures reach only through their keys: give \
              --payloads --keys DIR"
         ),
@@ -548,7 +539,7 @@ async fn check(
          first"
     );
 
-    let with_payloads = if backup.has_payloads() {
+    let with_payloads = if backup.has_payloads()? {
         " --payloads --keys DIR"
     } else {
         ""
@@ -663,7 +654,7 @@ fn describe_payloads(backup: &Backup, found: Option<&PayloadBackupCheck>) -> Res
     }
 
     Ok(match found {
-        None if backup.has_payloads() => {
+        None if backup.has_payloads()? => {
             "NOT CHECKED: they have no inventory yet, or the entries are damaged".to_owned()
         }
         None => "none".to_owned(),

@@ -3,7 +3,8 @@
 use anyhow::{Result, anyhow};
 use clap::Subcommand;
 use proofline_client::Link;
-use proofline_proto::{clock, v1};
+use proofline_proto::v1;
+use proofline_util::clock;
 use proofline_verifier::escape;
 use proofline_views::{Connection, Proto, report::admin::ClockAcceptance};
 

@@ -130,7 +130,7 @@ pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
             .map(|warning| format!("\nwarning: {}\n", escape(warning))),
     );
     for tenant in &status.tenants_without_retention {
-        let argument = escape(&proofline_proto::shell::quote(tenant));
+        let argument = escape(&proofline_text::shell::quote(tenant));
         let tenant = escape(tenant);
         text.push_str(&format!(
             "\nwarning: tenant {tenant} stores content without a retention, so it is never \

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_client::PolicyOverTime;
-use proofline_proto::text_file::read_evidence;
+use proofline_text::text_file::read_evidence;
 use proofline_verifier::{Checkpoint, Policy, checkpoint_in};
 use proofline_views::{
     Connection, checkpoint::EndedLogs, describe::entries_in_words, report::admin::PolicyReport,

@@ -9,7 +9,8 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use proofline_connect::{NewCaller, RelayConfig, command::connect::LocalRelay};
-use proofline_proto::{shell, v1};
+use proofline_proto::v1;
+use proofline_text::shell;
 use proofline_views::Connection;
 
 use crate::{

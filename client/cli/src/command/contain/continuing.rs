@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use proofline_proto::{shell::quote_printable as quote, v1::TargetKind};
+use proofline_proto::v1::TargetKind;
+use proofline_text::shell::quote_printable as quote;
 use proofline_views::{
     Connection,
     containment::{Containment, continuing_sessions},

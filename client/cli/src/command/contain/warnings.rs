@@ -3,7 +3,8 @@
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::SessionName;
 use proofline_proto::feature::Feature;
-use proofline_proto::{relayed::product_of, shell::quote_printable as quote, v1};
+use proofline_proto::{relayed::product_of, v1};
+use proofline_text::shell::quote_printable as quote;
 use proofline_verifier::{
     escape,
     internal::walk_of_subjects,

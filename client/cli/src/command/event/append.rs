@@ -13,9 +13,10 @@ use clap::Args;
 use proofline_client::{
     AppendError, AppendReport, Collector, EVENT_BYTES_MAX, SourceEvent, SourceKey,
 };
+use proofline_format::misformed;
 use proofline_forms as form;
-use proofline_ledger::misformed;
-use proofline_proto::{clock, v1};
+use proofline_proto::v1;
+use proofline_util::clock;
 use proofline_views::{Connection, describe, report::ingest::AppendResult};
 use prost::Message as _;
 use serde_json::Value;

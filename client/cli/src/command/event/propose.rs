@@ -13,7 +13,7 @@ use clap::Args;
 use proofline_client::{
     Permit, Proposal, ProposalDecision, ProposalResult, ProposeError, RetryPolicy,
 };
-use proofline_ledger::misformed;
+use proofline_format::misformed;
 use proofline_proto::v1::{self, FindingKind, OutcomeStatus, event::Body};
 use proofline_tools::{MapChoice, UNREADABLE, UnreadableValue, needs_refusal};
 use proofline_views::{Connection, Proto, report::ingest::ProposalReport};
@@ -463,7 +463,7 @@ fn not_allowed(proposed: ProposalResult<Permit>, event: v1::Event) -> Result<Com
                      --tenant {} --reason reviewed`. Then propose the same call again, or wait for \
                      the approval with --wait",
                     decision.index,
-                    proofline_proto::shell::quote(&event.tenant_id)
+                    proofline_text::shell::quote(&event.tenant_id)
                 )
             };
             let message = format!(

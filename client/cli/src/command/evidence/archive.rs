@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
-use proofline_client::{ArchiveFinding, ArchiveReport, TileArchive, TileArchiveError};
+use proofline_backup_engine::{ArchiveFinding, ArchiveReport, TileArchive, TileArchiveError};
 use proofline_verifier::{Checkpoint, EndedLog, Policy, VerifiedCheckpoint};
 use proofline_views::{
     Connection,
@@ -234,7 +234,7 @@ pub(crate) fn checkpoints(
     let newest = match only {
         Some(log) => log,
         None => archive
-            .try_newest_log()?
+            .newest_log()?
             .max(policy.newest_log(first.origin.as_str()).unwrap_or(0)),
     };
     let later = (first.log() + 1..=newest).map(read);

@@ -2,8 +2,9 @@
 
 use anyhow::{Context as _, Result};
 use proofline_client::AuditRequest;
-use proofline_proto::durable::write_export;
-use proofline_proto::{clock, v1};
+use proofline_proto::v1;
+use proofline_util::clock;
+use proofline_util::durable::write_export;
 use proofline_verifier::{Audit, FileReport, HeldCheckpoint, HtmlReport, Integrity, verify_audit};
 use proofline_views::{Connection, HeldSizes};
 

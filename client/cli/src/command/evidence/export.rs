@@ -5,8 +5,9 @@ use std::{fs, path::PathBuf, process};
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use proofline_client::{EvidenceExportError, EvidenceRequest, ExportReport, IfExists};
-use proofline_proto::durable::write_export;
-use proofline_proto::{clock, v1};
+use proofline_proto::v1;
+use proofline_util::clock;
+use proofline_util::durable::write_export;
 use proofline_verifier::{
     AnswerExtent, Control, ControlRules, EntryKey, FileReport, HeldCheckpoint, Integrity,
     verify_evidence,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use proofline_client::{IfExists, IncludePayloads};
-use proofline_proto::text_file::read_evidence;
+use proofline_text::text_file::read_evidence;
 use proofline_verifier::{Checkpoint, TreeSize, checkpoint_in};
 
 /// The fields mean what the arguments of the same names do.

@@ -7,8 +7,8 @@ use clap::Args;
 use proofline_client::{
     Client, EvidenceExportError, ExportError, IfExists, SessionName, write_file,
 };
-use proofline_proto::text_file::read_evidence;
 use proofline_proto::v1;
+use proofline_text::text_file::read_evidence;
 use proofline_verifier::{
     EntryIndex, FileReport, HeldCheckpoint, SessionPosition, verify, verify_cose_receipt,
 };

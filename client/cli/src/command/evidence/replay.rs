@@ -10,7 +10,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
 use indicatif::ProgressBar;
-use proofline_client::{EntryReader, ReadMode, TileArchive};
+use proofline_backup_engine::TileArchive;
+use proofline_client::{EntryReader, ReadMode};
 use proofline_ledger::{Divergence, Replay};
 use proofline_proto::{logs, v1};
 use proofline_verifier::{

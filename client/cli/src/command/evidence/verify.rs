@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_client::{FollowedPolicy, Profile};
-use proofline_proto::text_file::{read_evidence, read_lines};
+use proofline_text::text_file::{read_evidence, read_lines};
 use proofline_verifier::{
     ConsistencyProof, FileReports, HeldCheckpoint, Integrity, Policy, Report, TimestampRoots,
     verify, verify_cose_receipt,

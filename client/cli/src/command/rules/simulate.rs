@@ -6,7 +6,7 @@ use std::{fs, path::Path};
 use anyhow::{Context as _, Result, bail};
 use proofline_client::{IfExists, write_file};
 use proofline_ledger::RuleSet;
-use proofline_proto::text_file::read_text_from;
+use proofline_text::text_file::read_text_from;
 use proofline_views::describe;
 use proofline_views::{
     self as views, Connection, Document as _,

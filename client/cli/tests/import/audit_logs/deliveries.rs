@@ -236,53 +236,6 @@ fn files(text: &str) -> [(&'static str, Vec<u8>); 3] {
 }
 
 #[test]
-fn every_delivery_gives_the_same_events() {
-    let records = records();
-    let texts = Vec::from_iter(records.iter().map(Value::to_string));
-    let clean = read(lines(&records)).events;
-    assert_eq!(clean.len(), 15);
-
-    let deliveries = [of_texts(&texts), of_objects(&records)].concat();
-    let deliveries = deliveries
-        .into_iter()
-        .map(|(name, text)| (name, text.into_bytes()));
-    for (name, bytes) in deliveries.chain(files(&lines(&records))) {
-        let output = read(bytes);
-        assert_eq!(
-            (output.code, &output.events),
-            (Some(0), &clean),
-            "{name}: {}",
-            output.err
-        );
-    }
-}
-
-#[test]
-fn every_delivery_gives_the_same_gaps() {
-    let cut = |record: &Value| record.to_string()[..150].to_owned() + "PRIVATE";
-    let without_time = cloudtrail("s3", "GetObject", json!({ "eventTime": "PRIVATE" }));
-    let texts = [
-        cut(&parsed(KUBERNETES)[0]),
-        cut(&parsed(VAULT)[0]),
-        without_time.to_string(),
-    ];
-
-    let clean = read(lines(&texts)).events;
-    assert_eq!((clean.len(), gaps(&clean)), (3, 3));
-    assert!(!lines(&clean).contains("PRIVATE"));
-
-    for (name, text) in of_texts(&texts) {
-        let output = read(text);
-        assert_eq!(
-            (output.code, &output.events),
-            (Some(1), &clean),
-            "{name}: {}",
-            output.err
-        );
-    }
-}
-
-#[test]
 fn half_a_surrogate_pair_costs_no_wrapped_record() {
     let text = cloudtrail("s3", "GetObject", json!({ "userAgent": "HALF" })).to_string();
     let text = text.replace("HALF", r"\ud800");
@@ -296,4 +249,55 @@ fn summary_without_its_record_is_a_gap() {
     let output = read(looked_up("").to_string());
     assert_eq!((output.events.len(), gaps(&output.events)), (1, 1));
     assert!(output.err.contains("userIdentity"), "{}", output.err);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn every_delivery_gives_the_same_events() {
+        let records = records();
+        let texts = Vec::from_iter(records.iter().map(Value::to_string));
+        let clean = read(lines(&records)).events;
+        assert_eq!(clean.len(), 15);
+
+        let deliveries = [of_texts(&texts), of_objects(&records)].concat();
+        let deliveries = deliveries
+            .into_iter()
+            .map(|(name, text)| (name, text.into_bytes()));
+        for (name, bytes) in deliveries.chain(files(&lines(&records))) {
+            let output = read(bytes);
+            assert_eq!(
+                (output.code, &output.events),
+                (Some(0), &clean),
+                "{name}: {}",
+                output.err
+            );
+        }
+    }
+
+    #[test]
+    fn every_delivery_gives_the_same_gaps() {
+        let cut = |record: &Value| record.to_string()[..150].to_owned() + "PRIVATE";
+        let without_time = cloudtrail("s3", "GetObject", json!({ "eventTime": "PRIVATE" }));
+        let texts = [
+            cut(&parsed(KUBERNETES)[0]),
+            cut(&parsed(VAULT)[0]),
+            without_time.to_string(),
+        ];
+
+        let clean = read(lines(&texts)).events;
+        assert_eq!((clean.len(), gaps(&clean)), (3, 3));
+        assert!(!lines(&clean).contains("PRIVATE"));
+
+        for (name, text) in of_texts(&texts) {
+            let output = read(text);
+            assert_eq!(
+                (output.code, &output.events),
+                (Some(1), &clean),
+                "{name}: {}",
+                output.err
+            );
+        }
+    }
 }

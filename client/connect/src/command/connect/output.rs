@@ -1,7 +1,7 @@
 //! What `connect` tells the user.
 
 use anyhow::Result;
-use proofline_proto::terminal::escape_json;
+use proofline_text::terminal::escape_json;
 
 use super::ConnectArguments;
 use crate::{

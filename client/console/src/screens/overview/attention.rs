@@ -7,9 +7,9 @@ use proofline_proto::v1::Severity;
 use std::cmp::Reverse;
 
 use maud::{Markup, Render, html};
-use proofline_client::SILENCE_MAX_NS;
 use proofline_index::Coverage;
 use proofline_proto::v1::Dimension;
+use proofline_views::review::analysis::SILENCE_MAX_NS;
 use proofline_views::{
     approval::{Approval, PendingApprovals},
     clock::now_ns,

@@ -210,7 +210,11 @@ impl ApiCall<'_> {
             false => format!("arn:{}:s3:::{path}", partition.unwrap_or("aws")),
         };
         let name = Some(arn(path)).filter(|it| listed.contains(it.as_str()));
-        let name = name.unwrap_or_else(|| arn(percent_decoded(path).trim_start_matches('/')));
+        let name = name.unwrap_or_else(|| {
+            arn(percent_encoding::percent_decode_str(path)
+                .decode_utf8_lossy()
+                .trim_start_matches('/'))
+        });
 
         let is_known = self.status != OutcomeStatus::Failed || listed.contains(name.as_str());
         is_known.then(|| Access::new(name, ActionVerb::ResourceRead))
@@ -342,17 +346,4 @@ fn is_same(resource: &str, name: &str) -> bool {
         .and_then(|it| it.split_once('/'));
     let start = id.and_then(|(_, id)| resource.strip_suffix(id));
     resource == name || start.is_some_and(|it| it.ends_with([':', '/']))
-}
-
-fn percent_decoded(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or("").as_bytes().to_vec();
-    for part in parts {
-        let escape = part.split_at_checked(2);
-        let escape = escape.and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
-        let (byte, rest) = escape.unwrap_or((b'%', part));
-        bytes.push(byte);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }

@@ -112,30 +112,6 @@ fn whitespace_inside_a_word_does_not_split() {
     );
 }
 
-#[test]
-fn long_and_deep_lines_parse_in_linear_time() {
-    for part in [
-        "$(",
-        "`",
-        "(",
-        "sudo ",
-        "eval ",
-        "a|",
-        "<<a\n",
-        "bash -c '",
-        "\"$(",
-        "ssh x 'y z' ",
-        "${",
-        "<(",
-        "x=(",
-        "\\",
-    ] {
-        let line = part.repeat(100_000 / part.len());
-        let all: usize = of(&line).iter().map(String::len).sum();
-        assert!(all < 100 * line.len(), "{part:?} gives {all} bytes");
-    }
-}
-
 proptest! {
     #[test]
     fn any_text_is_read_to_its_end(line in "[a-c'\"`$(){}<>|&;#\\\\\n =/~.-]{0,200}") {
@@ -146,6 +122,34 @@ proptest! {
             prop_assert!(runs(&format!("{line}\nrm -rf /"), "rm -rf /"), "{:?}", of(&line));
         } else {
             of(&line);
+        }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn long_and_deep_lines_parse_in_linear_time() {
+        for part in [
+            "$(",
+            "`",
+            "(",
+            "sudo ",
+            "eval ",
+            "a|",
+            "<<a\n",
+            "bash -c '",
+            "\"$(",
+            "ssh x 'y z' ",
+            "${",
+            "<(",
+            "x=(",
+            "\\",
+        ] {
+            let line = part.repeat(100_000 / part.len());
+            let all: usize = of(&line).iter().map(String::len).sum();
+            assert!(all < 100 * line.len(), "{part:?} gives {all} bytes");
         }
     }
 }

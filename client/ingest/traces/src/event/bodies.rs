@@ -1,6 +1,6 @@
 //! Builds the event body for each kind of span.
 
-use proofline_ledger::limits::EVENT_LIST_MAX;
+use proofline_format::limits::EVENT_LIST_MAX;
 use proofline_proto::{
     content::{ARGUMENTS, AUTOMATIC_PROMPT, PROMPT, RESULT},
     v1::{self, event::Body},

@@ -1,7 +1,7 @@
 //! Validates events before they are sent: a rejection by the ledger stays in the log forever, and
 //! gives little detail.
 
-use proofline_ledger::{
+use proofline_format::{
     limits::{EVENT_BYTES_MAX, ID_BYTES_MAX},
     misformed,
 };

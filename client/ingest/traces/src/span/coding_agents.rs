@@ -1,7 +1,7 @@
 //! Corrects the records of coding agents, which report one call several times, and call a command a
 //! success whatever its exit code.
 
-use proofline_ledger::EXIT_CODE;
+use proofline_format::EXIT_CODE;
 use serde_json::Value;
 
 use super::Span;

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use proofline_proto::{
-    console, logs,
+    logs,
     v1::{
         audit_client::AuditClient, browse_client::BrowseClient, cluster_client::ClusterClient,
         control_client::ControlClient, ingest_client::IngestClient, logs_client::LogsClient,
         payloads_client::PayloadsClient,
     },
 };
+use proofline_util::console;
 use tonic::{
     Request, Status,
     metadata::BinaryMetadataValue,

@@ -4,7 +4,8 @@
 //! The journal records the loss with the migration, and forgets it with the batch that reports it.
 //! So it is reported once, across crashes.
 
-use proofline_proto::{clock, feature::Feature, v1};
+use proofline_proto::{feature::Feature, v1};
+use proofline_util::clock;
 
 use super::{ChainState, Collector, DraftBatch};
 use crate::ingest::{append_error::AppendError, journal::Purpose, lane::Epoch};

@@ -10,10 +10,10 @@ use std::{collections::HashSet, time::Duration};
 
 use proofline_filter::truncate_event;
 use proofline_proto::{
-    clock,
     units::SECOND_NS,
     v1::{self, event::Body},
 };
+use proofline_util::clock;
 use prost::Message as _;
 use tokio::time::Instant;
 

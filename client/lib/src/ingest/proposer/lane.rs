@@ -11,7 +11,8 @@ use std::{
     time::Duration,
 };
 
-use proofline_proto::{Reason, backoff::Backoff};
+use proofline_proto::Reason;
+use proofline_util::backoff::Backoff;
 use tokio::{
     runtime::Handle,
     sync::{MappedMutexGuard, oneshot, watch},

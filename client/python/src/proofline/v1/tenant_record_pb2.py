@@ -22,7 +22,6 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
-from proofline.v1 import containment_pb2 as proofline_dot_v1_dot_containment__pb2
 from proofline.v1 import entry_pb2 as proofline_dot_v1_dot_entry__pb2
 try:
   proofline_dot_v1_dot_severity__pb2 = proofline_dot_v1_dot_entry__pb2.proofline_dot_v1_dot_severity__pb2
@@ -31,7 +30,7 @@ except AttributeError:
 from proofline.v1 import completeness_pb2 as proofline_dot_v1_dot_completeness__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n proofline/v1/tenant_record.proto\x12\x0cproofline.v1\x1a\x1eproofline/v1/containment.proto\x1a\x18proofline/v1/entry.proto\x1a\x1fproofline/v1/completeness.proto\"\xaa\x01\n\x0bTenantQuery\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x14\n\x0c\x66rom_unix_ns\x18\x02 \x01(\x06\x12\x12\n\nto_unix_ns\x18\x03 \x01(\x06\x12\x12\n\nfrom_index\x18\x04 \x01(\x04\x12\x10\n\x08to_index\x18\x05 \x01(\x04\x12&\n\x05kinds\x18\x06 \x03(\x0e\x32\x17.proofline.v1.EntryKind\x12\x10\n\x08\x61\x63tivity\x18\x07 \x01(\x08\"\x8e\x02\n\x17ReadTenantRecordRequest\x12(\n\x05query\x18\x01 \x01(\x0b\x32\x19.proofline.v1.TenantQuery\x12\x0f\n\x07purpose\x18\x02 \x01(\t\x12\x12\n\ncount_only\x18\x03 \x01(\x08\x12\x1b\n\x13sample_before_index\x18\x04 \x01(\x04\x12\x16\n\x0esample_offsets\x18\x05 \x03(\x04\x12\x0f\n\x07\x63ontext\x18\x06 \x01(\x08\x12\x38\n\x12inherited_purposes\x18\x08 \x03(\x0b\x32\x1c.proofline.v1.DeclarePurpose\x12\x18\n\x10\x65\x61rlier_refusals\x18\n \x01(\x08J\x04\x08\x07\x10\x08J\x04\x08\t\x10\n\"\xa2\x01\n\x10TenantRecordPage\x12(\n\x05proof\x18\x01 \x01(\x0b\x32\x19.proofline.v1.LineagePage\x12\x36\n\x11unproven_activity\x18\x02 \x03(\x0b\x32\x1b.proofline.v1.ActivityCount\x12,\n\npopulation\x18\x03 \x01(\x0b\x32\x18.proofline.v1.Population\"[\n\rActivityCount\x12\x10\n\x08\x61\x63tivity\x18\x01 \x01(\t\x12\x0e\n\x06\x65vents\x18\x02 \x01(\x04\x12\x12\n\nlast_index\x18\x03 \x01(\x04\x12\x14\n\x0clast_unix_ns\x18\x04 \x01(\x06\"A\n\nPopulation\x12\x0f\n\x07\x61\x63tions\x18\x01 \x01(\x04\x12\x0c\n\x04size\x18\x02 \x01(\x04\x12\x14\n\x0cperiod_ended\x18\x03 \x01(\x08\"\xc9\x01\n\nAuditScope\x12(\n\x05query\x18\x01 \x01(\x0b\x32\x19.proofline.v1.TenantQuery\x12\x10\n\x08\x63ontrols\x18\x02 \x03(\t\x12\x0c\n\x04pack\x18\x03 \x01(\x08\x12)\n\x06sample\x18\x04 \x01(\x0b\x32\x19.proofline.v1.AuditSample\x12\x0e\n\x06layout\x18\x05 \x01(\r\x12\x36\n\x0closs_reports\x18\x06 \x03(\x0b\x32 .proofline.v1.RecordedLossReport\"?\n\x0b\x41uditSample\x12\x0c\n\x04size\x18\x01 \x01(\r\x12\x0c\n\x04seed\x18\x02 \x01(\t\x12\x14\n\x0c\x62\x65\x66ore_index\x18\x03 \x01(\x04\"@\n\x17ListAttestationsRequest\x12\x12\n\nfrom_index\x18\x01 \x01(\x04\x12\x11\n\ttree_size\x18\x02 \x01(\x04\"e\n\x18ListAttestationsResponse\x12\x35\n\x0c\x61ttestations\x18\x01 \x03(\x0b\x32\x1f.proofline.v1.ProvenAttestation\x12\x12\n\nnext_index\x18\x02 \x01(\x04\"c\n\x11ProvenAttestation\x12.\n\x0b\x61ttestation\x18\x01 \x01(\x0b\x32\x19.proofline.v1.Attestation\x12\x0c\n\x04path\x18\x02 \x03(\x0c\x12\x10\n\x08\x61ttester\x18\x03 \x01(\t\"H\n\x0f\x41ttestationList\x12\x35\n\x0c\x61ttestations\x18\x01 \x03(\x0b\x32\x1f.proofline.v1.ProvenAttestation\"@\n\nProofDates\x12$\n\x04logs\x18\x01 \x03(\x0b\x32\x16.proofline.v1.DatedLog\x12\x0c\n\x04path\x18\x02 \x03(\x0c\"|\n\x08\x44\x61tedLog\x12\x12\n\ncheckpoint\x18\x01 \x01(\x0c\x12\x0f\n\x07genesis\x18\x02 \x01(\x0c\x12\x14\n\x0cgenesis_path\x18\x03 \x03(\x0c\x12\x35\n\x0c\x61ttestations\x18\x04 \x03(\x0b\x32\x1f.proofline.v1.ProvenAttestation*\x83\x04\n\tEntryKind\x12\x1a\n\x16\x45NTRY_KIND_UNSPECIFIED\x10\x00\x12\x14\n\x10\x45NTRY_KIND_EVENT\x10\x01\x12\x15\n\x11\x45NTRY_KIND_ACTION\x10\x02\x12\x16\n\x12\x45NTRY_KIND_FINDING\x10\x03\x12\x16\n\x12\x45NTRY_KIND_REFUSAL\x10\x04\x12\x17\n\x13\x45NTRY_KIND_APPROVAL\x10\x05\x12\x1a\n\x16\x45NTRY_KIND_CONTAINMENT\x10\x06\x12\x17\n\x13\x45NTRY_KIND_INCIDENT\x10\x07\x12\x15\n\x11\x45NTRY_KIND_CHANGE\x10\x08\x12\x15\n\x11\x45NTRY_KIND_REVIEW\x10\t\x12\x12\n\x0e\x45NTRY_KIND_GAP\x10\n\x12\x13\n\x0f\x45NTRY_KIND_SEAL\x10\x0b\x12\x13\n\x0f\x45NTRY_KIND_READ\x10\x0c\x12 \n\x1c\x45NTRY_KIND_RAN_DESPITE_BLOCK\x10\r\x12\x1a\n\x16\x45NTRY_KIND_ATTESTATION\x10\x0e\x12\x16\n\x12\x45NTRY_KIND_NOT_RUN\x10\x0f\x12\x15\n\x11\x45NTRY_KIND_EXCESS\x10\x10\x12 \n\x1c\x45NTRY_KIND_UNMATCHED_OUTCOME\x10\x11\x12\x18\n\x14\x45NTRY_KIND_SCOPE_USE\x10\x12\x12\x1a\n\x16\x45NTRY_KIND_HOLD_LIFTED\x10\x13\x42=\n\x0cproofline.v1B\x11TenantRecordProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n proofline/v1/tenant_record.proto\x12\x0cproofline.v1\x1a\x18proofline/v1/entry.proto\x1a\x1fproofline/v1/completeness.proto\"\xaa\x01\n\x0bTenantQuery\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x14\n\x0c\x66rom_unix_ns\x18\x02 \x01(\x06\x12\x12\n\nto_unix_ns\x18\x03 \x01(\x06\x12\x12\n\nfrom_index\x18\x04 \x01(\x04\x12\x10\n\x08to_index\x18\x05 \x01(\x04\x12&\n\x05kinds\x18\x06 \x03(\x0e\x32\x17.proofline.v1.EntryKind\x12\x10\n\x08\x61\x63tivity\x18\x07 \x01(\x08\"\x8e\x02\n\x17ReadTenantRecordRequest\x12(\n\x05query\x18\x01 \x01(\x0b\x32\x19.proofline.v1.TenantQuery\x12\x0f\n\x07purpose\x18\x02 \x01(\t\x12\x12\n\ncount_only\x18\x03 \x01(\x08\x12\x1b\n\x13sample_before_index\x18\x04 \x01(\x04\x12\x16\n\x0esample_offsets\x18\x05 \x03(\x04\x12\x0f\n\x07\x63ontext\x18\x06 \x01(\x08\x12\x38\n\x12inherited_purposes\x18\x08 \x03(\x0b\x32\x1c.proofline.v1.DeclarePurpose\x12\x18\n\x10\x65\x61rlier_refusals\x18\n \x01(\x08J\x04\x08\x07\x10\x08J\x04\x08\t\x10\n\"\xa2\x01\n\x10TenantRecordPage\x12(\n\x05proof\x18\x01 \x01(\x0b\x32\x19.proofline.v1.LineagePage\x12\x36\n\x11unproven_activity\x18\x02 \x03(\x0b\x32\x1b.proofline.v1.ActivityCount\x12,\n\npopulation\x18\x03 \x01(\x0b\x32\x18.proofline.v1.Population\"[\n\rActivityCount\x12\x10\n\x08\x61\x63tivity\x18\x01 \x01(\t\x12\x0e\n\x06\x65vents\x18\x02 \x01(\x04\x12\x12\n\nlast_index\x18\x03 \x01(\x04\x12\x14\n\x0clast_unix_ns\x18\x04 \x01(\x06\"A\n\nPopulation\x12\x0f\n\x07\x61\x63tions\x18\x01 \x01(\x04\x12\x0c\n\x04size\x18\x02 \x01(\x04\x12\x14\n\x0cperiod_ended\x18\x03 \x01(\x08\"\xc9\x01\n\nAuditScope\x12(\n\x05query\x18\x01 \x01(\x0b\x32\x19.proofline.v1.TenantQuery\x12\x10\n\x08\x63ontrols\x18\x02 \x03(\t\x12\x0c\n\x04pack\x18\x03 \x01(\x08\x12)\n\x06sample\x18\x04 \x01(\x0b\x32\x19.proofline.v1.AuditSample\x12\x0e\n\x06layout\x18\x05 \x01(\r\x12\x36\n\x0closs_reports\x18\x06 \x03(\x0b\x32 .proofline.v1.RecordedLossReport\"?\n\x0b\x41uditSample\x12\x0c\n\x04size\x18\x01 \x01(\r\x12\x0c\n\x04seed\x18\x02 \x01(\t\x12\x14\n\x0c\x62\x65\x66ore_index\x18\x03 \x01(\x04\"@\n\x17ListAttestationsRequest\x12\x12\n\nfrom_index\x18\x01 \x01(\x04\x12\x11\n\ttree_size\x18\x02 \x01(\x04\"e\n\x18ListAttestationsResponse\x12\x35\n\x0c\x61ttestations\x18\x01 \x03(\x0b\x32\x1f.proofline.v1.ProvenAttestation\x12\x12\n\nnext_index\x18\x02 \x01(\x04\"c\n\x11ProvenAttestation\x12.\n\x0b\x61ttestation\x18\x01 \x01(\x0b\x32\x19.proofline.v1.Attestation\x12\x0c\n\x04path\x18\x02 \x03(\x0c\x12\x10\n\x08\x61ttester\x18\x03 \x01(\t\"H\n\x0f\x41ttestationList\x12\x35\n\x0c\x61ttestations\x18\x01 \x03(\x0b\x32\x1f.proofline.v1.ProvenAttestation\"@\n\nProofDates\x12$\n\x04logs\x18\x01 \x03(\x0b\x32\x16.proofline.v1.DatedLog\x12\x0c\n\x04path\x18\x02 \x03(\x0c\"|\n\x08\x44\x61tedLog\x12\x12\n\ncheckpoint\x18\x01 \x01(\x0c\x12\x0f\n\x07genesis\x18\x02 \x01(\x0c\x12\x14\n\x0cgenesis_path\x18\x03 \x03(\x0c\x12\x35\n\x0c\x61ttestations\x18\x04 \x03(\x0b\x32\x1f.proofline.v1.ProvenAttestation*\x83\x04\n\tEntryKind\x12\x1a\n\x16\x45NTRY_KIND_UNSPECIFIED\x10\x00\x12\x14\n\x10\x45NTRY_KIND_EVENT\x10\x01\x12\x15\n\x11\x45NTRY_KIND_ACTION\x10\x02\x12\x16\n\x12\x45NTRY_KIND_FINDING\x10\x03\x12\x16\n\x12\x45NTRY_KIND_REFUSAL\x10\x04\x12\x17\n\x13\x45NTRY_KIND_APPROVAL\x10\x05\x12\x1a\n\x16\x45NTRY_KIND_CONTAINMENT\x10\x06\x12\x17\n\x13\x45NTRY_KIND_INCIDENT\x10\x07\x12\x15\n\x11\x45NTRY_KIND_CHANGE\x10\x08\x12\x15\n\x11\x45NTRY_KIND_REVIEW\x10\t\x12\x12\n\x0e\x45NTRY_KIND_GAP\x10\n\x12\x13\n\x0f\x45NTRY_KIND_SEAL\x10\x0b\x12\x13\n\x0f\x45NTRY_KIND_READ\x10\x0c\x12 \n\x1c\x45NTRY_KIND_RAN_DESPITE_BLOCK\x10\r\x12\x1a\n\x16\x45NTRY_KIND_ATTESTATION\x10\x0e\x12\x16\n\x12\x45NTRY_KIND_NOT_RUN\x10\x0f\x12\x15\n\x11\x45NTRY_KIND_EXCESS\x10\x10\x12 \n\x1c\x45NTRY_KIND_UNMATCHED_OUTCOME\x10\x11\x12\x18\n\x14\x45NTRY_KIND_SCOPE_USE\x10\x12\x12\x1a\n\x16\x45NTRY_KIND_HOLD_LIFTED\x10\x13\x42=\n\x0cproofline.v1B\x11TenantRecordProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,32 +38,32 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'proofline.v1.tenant_record_
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\014proofline.v1B\021TenantRecordProtoP\001Z\030proofline/v1;prooflinev1'
-  _globals['_ENTRYKIND']._serialized_start=1718
-  _globals['_ENTRYKIND']._serialized_end=2233
-  _globals['_TENANTQUERY']._serialized_start=142
-  _globals['_TENANTQUERY']._serialized_end=312
-  _globals['_READTENANTRECORDREQUEST']._serialized_start=315
-  _globals['_READTENANTRECORDREQUEST']._serialized_end=585
-  _globals['_TENANTRECORDPAGE']._serialized_start=588
-  _globals['_TENANTRECORDPAGE']._serialized_end=750
-  _globals['_ACTIVITYCOUNT']._serialized_start=752
-  _globals['_ACTIVITYCOUNT']._serialized_end=843
-  _globals['_POPULATION']._serialized_start=845
-  _globals['_POPULATION']._serialized_end=910
-  _globals['_AUDITSCOPE']._serialized_start=913
-  _globals['_AUDITSCOPE']._serialized_end=1114
-  _globals['_AUDITSAMPLE']._serialized_start=1116
-  _globals['_AUDITSAMPLE']._serialized_end=1179
-  _globals['_LISTATTESTATIONSREQUEST']._serialized_start=1181
-  _globals['_LISTATTESTATIONSREQUEST']._serialized_end=1245
-  _globals['_LISTATTESTATIONSRESPONSE']._serialized_start=1247
-  _globals['_LISTATTESTATIONSRESPONSE']._serialized_end=1348
-  _globals['_PROVENATTESTATION']._serialized_start=1350
-  _globals['_PROVENATTESTATION']._serialized_end=1449
-  _globals['_ATTESTATIONLIST']._serialized_start=1451
-  _globals['_ATTESTATIONLIST']._serialized_end=1523
-  _globals['_PROOFDATES']._serialized_start=1525
-  _globals['_PROOFDATES']._serialized_end=1589
-  _globals['_DATEDLOG']._serialized_start=1591
-  _globals['_DATEDLOG']._serialized_end=1715
+  _globals['_ENTRYKIND']._serialized_start=1686
+  _globals['_ENTRYKIND']._serialized_end=2201
+  _globals['_TENANTQUERY']._serialized_start=110
+  _globals['_TENANTQUERY']._serialized_end=280
+  _globals['_READTENANTRECORDREQUEST']._serialized_start=283
+  _globals['_READTENANTRECORDREQUEST']._serialized_end=553
+  _globals['_TENANTRECORDPAGE']._serialized_start=556
+  _globals['_TENANTRECORDPAGE']._serialized_end=718
+  _globals['_ACTIVITYCOUNT']._serialized_start=720
+  _globals['_ACTIVITYCOUNT']._serialized_end=811
+  _globals['_POPULATION']._serialized_start=813
+  _globals['_POPULATION']._serialized_end=878
+  _globals['_AUDITSCOPE']._serialized_start=881
+  _globals['_AUDITSCOPE']._serialized_end=1082
+  _globals['_AUDITSAMPLE']._serialized_start=1084
+  _globals['_AUDITSAMPLE']._serialized_end=1147
+  _globals['_LISTATTESTATIONSREQUEST']._serialized_start=1149
+  _globals['_LISTATTESTATIONSREQUEST']._serialized_end=1213
+  _globals['_LISTATTESTATIONSRESPONSE']._serialized_start=1215
+  _globals['_LISTATTESTATIONSRESPONSE']._serialized_end=1316
+  _globals['_PROVENATTESTATION']._serialized_start=1318
+  _globals['_PROVENATTESTATION']._serialized_end=1417
+  _globals['_ATTESTATIONLIST']._serialized_start=1419
+  _globals['_ATTESTATIONLIST']._serialized_end=1491
+  _globals['_PROOFDATES']._serialized_start=1493
+  _globals['_PROOFDATES']._serialized_end=1557
+  _globals['_DATEDLOG']._serialized_start=1559
+  _globals['_DATEDLOG']._serialized_end=1683
 # @@protoc_insertion_point(module_scope)

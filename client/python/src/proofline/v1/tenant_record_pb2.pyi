@@ -1,4 +1,3 @@
-from proofline.v1 import containment_pb2 as _containment_pb2
 from proofline.v1 import entry_pb2 as _entry_pb2
 from proofline.v1 import severity_pb2 as _severity_pb2
 from proofline.v1 import completeness_pb2 as _completeness_pb2

@@ -32,7 +32,7 @@ impl OutcomeRecorder {
                 _ = ticks.tick() => (),
             }
 
-            let lookups_until = self.logged.deadline(true);
+            let lookups_until = self.logged.brief_deadline();
             for (key, open) in self.requests.all() {
                 self.end_if_overdue(&key, &open, lookups_until).await;
             }

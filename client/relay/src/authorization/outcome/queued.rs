@@ -7,10 +7,10 @@
 use proofline_client::outcome_event;
 use proofline_ledger::EXIT_CODE;
 use proofline_proto::{
-    clock,
     feature::Feature,
     v1::{self, CallState, OutcomeStatus},
 };
+use proofline_util::clock;
 use prost::Message as _;
 
 use super::OutcomeRecorder;

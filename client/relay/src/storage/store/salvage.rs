@@ -11,7 +11,8 @@ use std::{
 
 use proofline_daemon::panic;
 use proofline_proto::relayed::LOST_DIRECTORY;
-use proofline_proto::{clock, durable, v1};
+use proofline_proto::v1;
+use proofline_util::{clock, durable};
 use prost::Message as _;
 use redb::{
     ReadableDatabase as _, ReadableTable as _, ReadableTableMetadata as _, TableHandle as _,

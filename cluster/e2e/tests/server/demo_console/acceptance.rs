@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs};
 
 use proofline_kit::between;
-use proofline_proto::shell::quote;
+use proofline_text::shell::quote;
 
 use super::{demo, install_browser};
 use crate::program::{Place, printed};

@@ -88,24 +88,6 @@ async fn append_filters_by_default() {
 }
 
 #[tokio::test]
-async fn propose_filters_and_keys_its_digest() {
-    let ledger = Ledger::start();
-    ledger.write("map.toml", MAP);
-    for case in cases() {
-        ledger.write("arguments.json", case["arguments"].to_string());
-        ledger.sh(&format!(
-            "proofline event propose $gateway --session run --agent coder --subject {DANA} --tool \
-             {} --arguments @arguments.json --tools claude-code --tools map.toml -- true",
-            case["tool"]
-        ));
-    }
-    assert_clean(&ledger.log().await);
-    let plain = hex::encode(Sha256::digest(cases()[5]["arguments"].to_string()));
-    let entries = ledger.json("session show run --no-content").to_string();
-    assert!(entries.contains("action_digest") && !entries.contains(&plain));
-}
-
-#[tokio::test]
 async fn importer_filters_redacts_and_matches_dry_run() {
     let ledger = Ledger::start();
     ledger.write("map.toml", MAP);
@@ -148,50 +130,6 @@ async fn importer_filters_redacts_and_matches_dry_run() {
     assert!(!entries.contains(&hex::encode(Sha256::digest(
         cases()[5]["arguments"].to_string()
     ))));
-}
-
-#[tokio::test]
-async fn propose_and_importer_key_operand_digests() {
-    let ledger = Ledger::start();
-    let arguments = json!({ "command": "cargo publish --token madeup-token" });
-    ledger.write("arguments.json", arguments.to_string());
-    ledger.write(
-        "traces.json",
-        trace(1, "imported", DANA, &json!("Bash"), &arguments).to_string(),
-    );
-
-    let import = format!(
-        "proofline event import otlp traces.json $gateway --issuer {ISSUER} --tools claude-code"
-    );
-    ledger.sh(&import);
-    ledger.sh(
-        "proofline event propose $gateway --session run --agent coder --subject dana --tool Bash \
-         --arguments @arguments.json --tools claude-code -- true",
-    );
-
-    let shown: Value = ledger
-        .sh(&format!("{import} --dry-run"))
-        .lines()
-        .find_map(|line| {
-            serde_json::from_str::<Value>(line)
-                .unwrap()
-                .pointer("/action_intent/resources/1/uri")
-                .cloned()
-        })
-        .unwrap();
-    let digest = shown
-        .as_str()
-        .unwrap()
-        .strip_prefix("command:cargo publish #")
-        .unwrap();
-
-    let log = ledger.log().await;
-    assert_eq!(
-        (digest.len(), log.matches(digest).count()),
-        (16, 2),
-        "{digest}"
-    );
-    assert!(!log.contains("madeup-token"));
 }
 
 #[tokio::test]
@@ -327,4 +265,70 @@ fn agent_that_is_contained_in_clear_stays_contained() {
         ledger.append(&call_of_agent("second", DANA), "")["verdict"],
         "deny"
     );
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn propose_and_importer_key_operand_digests() {
+        let ledger = Ledger::start();
+        let arguments = json!({ "command": "cargo publish --token madeup-token" });
+        ledger.write("arguments.json", arguments.to_string());
+        ledger.write(
+            "traces.json",
+            trace(1, "imported", DANA, &json!("Bash"), &arguments).to_string(),
+        );
+
+        let import = format!(
+            "proofline event import otlp traces.json $gateway --issuer {ISSUER} --tools claude-code"
+        );
+        ledger.sh(&import);
+        ledger.sh(
+        "proofline event propose $gateway --session run --agent coder --subject dana --tool Bash \
+         --arguments @arguments.json --tools claude-code -- true",
+    );
+
+        let shown: Value = ledger
+            .sh(&format!("{import} --dry-run"))
+            .lines()
+            .find_map(|line| {
+                serde_json::from_str::<Value>(line)
+                    .unwrap()
+                    .pointer("/action_intent/resources/1/uri")
+                    .cloned()
+            })
+            .unwrap();
+        let digest = shown
+            .as_str()
+            .unwrap()
+            .strip_prefix("command:cargo publish #")
+            .unwrap();
+
+        let log = ledger.log().await;
+        assert_eq!(
+            (digest.len(), log.matches(digest).count()),
+            (16, 2),
+            "{digest}"
+        );
+        assert!(!log.contains("madeup-token"));
+    }
+
+    #[tokio::test]
+    async fn propose_filters_and_keys_its_digest() {
+        let ledger = Ledger::start();
+        ledger.write("map.toml", MAP);
+        for case in cases() {
+            ledger.write("arguments.json", case["arguments"].to_string());
+            ledger.sh(&format!(
+            "proofline event propose $gateway --session run --agent coder --subject {DANA} --tool \
+             {} --arguments @arguments.json --tools claude-code --tools map.toml -- true",
+            case["tool"]
+        ));
+        }
+        assert_clean(&ledger.log().await);
+        let plain = hex::encode(Sha256::digest(cases()[5]["arguments"].to_string()));
+        let entries = ledger.json("session show run --no-content").to_string();
+        assert!(entries.contains("action_digest") && !entries.contains(&plain));
+    }
 }

@@ -225,7 +225,7 @@ async fn telemetry_alone_shows_no_success_of_a_command_that_outlasts_its_timeout
             ("success", "true"),
         ];
         let mut telemetry = span(number, 0, &attributes);
-        let end_ns = proofline_proto::clock::now_unix_ns();
+        let end_ns = proofline_util::clock::now_unix_ns();
         telemetry["name"] = "claude_code.tool".into();
         telemetry["startTimeUnixNano"] = (end_ns - seconds * 1_000_000_000).to_string().into();
         telemetry["endTimeUnixNano"] = end_ns.to_string().into();

@@ -2,8 +2,8 @@
 
 mod erasure;
 mod limits;
-mod reconciling;
 mod recordings;
+mod slow;
 
 use std::{fs, path::Path};
 

@@ -199,61 +199,65 @@ async fn backlog_is_delivered_up_to_the_quota() {
     assert!(relayed.logged_models().len() > 40, "{health}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn oversized_result_keeps_its_outcome() {
-    let relayed = RelayFixture::without_rules("tools = [\"claude-code\"]");
-    let padding = "x".repeat(25 << 20);
-    let hook = async |moment: &str, member: &str, value: &str| {
-        let mut call = json!({ "hook_event_name": moment, "session_id": "s", "tool_use_id": "1", "tool_name": "Read" });
-        call["tool_input"] = json!({ "file_path": "/repo/notes.txt" });
-        call[member] = value.into();
-        relayed.call("POST", "/v1/hooks/claude-code", &call).await
-    };
-    let (status, denied) = hook("PreToolUse", "tool_input", &padding).await;
-    assert_eq!(
-        (status, &denied["hookSpecificOutput"]["permissionDecision"]),
-        (200, &"deny".into()),
-        "{denied}"
-    );
-    assert_eq!(hook("PreToolUse", "cwd", "/repo").await, (200, json!({})));
-    assert_eq!(
-        hook("PostToolUse", "tool_response", &padding).await,
-        (200, json!({}))
-    );
-    assert_eq!(relayed.ask("a", "search").await.1["go"], true);
-    assert_eq!(
-        relayed
-            .call(
-                "POST",
-                "/v1/ask/a/outcome?wait=1",
-                &json!({ "status": "succeeded", "result": padding })
-            )
-            .await
-            .0,
-        200
-    );
+mod slow {
+    use super::*;
 
-    relayed
-        .until("both outcomes are in the log", |it| {
-            it.kit.unresolved() == 0
-        })
-        .await;
-    let outcomes = relayed.logged_outcomes();
-    let reported: Vec<_> = outcomes
-        .iter()
-        .map(|it| (it.status(), it.error_type.as_str()))
-        .collect();
-    assert_eq!(
-        reported,
-        [(
-            v1::OutcomeStatus::Succeeded,
-            "result [cut from 26214402 bytes]"
-        ); 2]
-    );
-    assert_eq!(
-        outcomes.iter().map(|it| it.accesses.len()).sum::<usize>(),
-        1,
-        "the file that was read: {outcomes:?}"
-    );
-    assert_eq!(relayed.metric("cut_events_total", "").await, 2);
+    #[tokio::test(flavor = "multi_thread")]
+    async fn oversized_result_keeps_its_outcome() {
+        let relayed = RelayFixture::without_rules("tools = [\"claude-code\"]");
+        let padding = "x".repeat(25 << 20);
+        let hook = async |moment: &str, member: &str, value: &str| {
+            let mut call = json!({ "hook_event_name": moment, "session_id": "s", "tool_use_id": "1", "tool_name": "Read" });
+            call["tool_input"] = json!({ "file_path": "/repo/notes.txt" });
+            call[member] = value.into();
+            relayed.call("POST", "/v1/hooks/claude-code", &call).await
+        };
+        let (status, denied) = hook("PreToolUse", "tool_input", &padding).await;
+        assert_eq!(
+            (status, &denied["hookSpecificOutput"]["permissionDecision"]),
+            (200, &"deny".into()),
+            "{denied}"
+        );
+        assert_eq!(hook("PreToolUse", "cwd", "/repo").await, (200, json!({})));
+        assert_eq!(
+            hook("PostToolUse", "tool_response", &padding).await,
+            (200, json!({}))
+        );
+        assert_eq!(relayed.ask("a", "search").await.1["go"], true);
+        assert_eq!(
+            relayed
+                .call(
+                    "POST",
+                    "/v1/ask/a/outcome?wait=1",
+                    &json!({ "status": "succeeded", "result": padding })
+                )
+                .await
+                .0,
+            200
+        );
+
+        relayed
+            .until("both outcomes are in the log", |it| {
+                it.kit.unresolved() == 0
+            })
+            .await;
+        let outcomes = relayed.logged_outcomes();
+        let reported: Vec<_> = outcomes
+            .iter()
+            .map(|it| (it.status(), it.error_type.as_str()))
+            .collect();
+        assert_eq!(
+            reported,
+            [(
+                v1::OutcomeStatus::Succeeded,
+                "result [cut from 26214402 bytes]"
+            ); 2]
+        );
+        assert_eq!(
+            outcomes.iter().map(|it| it.accesses.len()).sum::<usize>(),
+            1,
+            "the file that was read: {outcomes:?}"
+        );
+        assert_eq!(relayed.metric("cut_events_total", "").await, 2);
+    }
 }

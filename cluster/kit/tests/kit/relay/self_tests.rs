@@ -14,33 +14,6 @@ fn self_test(id: &str, command: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_self_tests_contain_nobody() {
-    let relayed = RelayFixture::for_coding();
-    for number in 0..60 {
-        let (decision, reason) = relayed
-            .hook(&self_test(&format!("test-{number}"), FORBIDDEN))
-            .await;
-        assert!(
-            decision == "deny" && reason.contains("code-rewrites"),
-            "{reason}"
-        );
-    }
-
-    assert_eq!(
-        relayed
-            .hook(&self_test("harmless", "echo proofline"))
-            .await
-            .0,
-        "allow"
-    );
-    assert_eq!(relayed.hook(&shell_hook("real", "ls")).await.0, "allow");
-
-    let (_, pack) = relayed.audit_pack();
-    assert_eq!(pack.table("refusals", "entry"), [""; 0]);
-    assert_eq!(pack.table("findings", "entry"), [""; 0]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn self_test_runs_nothing_even_without_rules() {
     let relayed = RelayFixture::without_rules(CODING_MAPS);
 
@@ -55,4 +28,35 @@ async fn self_test_runs_nothing_even_without_rules() {
         decision == "deny" && reason.contains("its own two commands"),
         "{reason}"
     );
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn many_self_tests_contain_nobody() {
+        let relayed = RelayFixture::for_coding();
+        for number in 0..60 {
+            let (decision, reason) = relayed
+                .hook(&self_test(&format!("test-{number}"), FORBIDDEN))
+                .await;
+            assert!(
+                decision == "deny" && reason.contains("code-rewrites"),
+                "{reason}"
+            );
+        }
+
+        assert_eq!(
+            relayed
+                .hook(&self_test("harmless", "echo proofline"))
+                .await
+                .0,
+            "allow"
+        );
+        assert_eq!(relayed.hook(&shell_hook("real", "ls")).await.0, "allow");
+
+        let (_, pack) = relayed.audit_pack();
+        assert_eq!(pack.table("refusals", "entry"), [""; 0]);
+        assert_eq!(pack.table("findings", "entry"), [""; 0]);
+    }
 }

@@ -7,7 +7,8 @@ use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_cluster::{PlannedRelay, RelaySettings};
 use proofline_kit::Relay;
-use proofline_proto::{clock, v1::Vantage};
+use proofline_proto::v1::Vantage;
+use proofline_util::clock;
 use serde_json::{Value, json};
 
 use super::{ruled, with};

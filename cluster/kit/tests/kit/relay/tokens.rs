@@ -1,11 +1,9 @@
 //! Access tokens: what they say, and which calls get one. Another library checks each as a target
 //! would.
 
-mod keys;
 mod proxy;
-mod retries;
 mod shells;
-mod target_logs;
+mod slow;
 
 use std::{fs, time::Duration};
 

@@ -9,7 +9,7 @@ use crate::completeness::answer::{AnswerExtent, AnswerSummary};
 use crate::completeness::key::EntryKey;
 use crate::completeness::query::LineageQuery;
 use crate::completeness::segment::LogSegment;
-use crate::completeness::walk::{LineageEdge, LineageNode};
+use crate::completeness::traversal::{LineageEdge, LineageNode};
 
 /// The keys that a sentence names; the rest are counted.
 const NAMED_MAX: usize = 5;

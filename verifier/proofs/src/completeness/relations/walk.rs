@@ -27,7 +27,7 @@ use super::starts::parse;
 use crate::completeness::key::EntryKey;
 use crate::completeness::links::{CallPart, EventLinks, Key, link_key, link_name, readers_key};
 use crate::completeness::query::{DEPTH_MAX, Direction, LineageQuery, LineageQueryError};
-use crate::completeness::walk::{LineageEdge, LineageNode};
+use crate::completeness::traversal::{LineageEdge, LineageNode};
 use crate::coordinate::EntryIndex;
 
 impl ProvenLists {

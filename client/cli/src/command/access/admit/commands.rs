@@ -5,10 +5,8 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::{CallError, CommandError, IfExists, Reason, Signatory, sign_command};
 use proofline_joining::{JoinRequest, RequestedIdentity};
-use proofline_proto::{
-    clock,
-    v1::{self, command::Action},
-};
+use proofline_proto::v1::{self, command::Action};
+use proofline_util::clock;
 use proofline_verifier::{command_authority, decode_canonical};
 use proofline_views::Connection;
 use prost::Message as _;

@@ -40,8 +40,8 @@ pub(super) struct LostLedger {
 impl LostLedger {
     pub(super) fn read(address: &Path) -> Result<Self> {
         let backup = backup_address::open(address)?;
-        let genesis = backup.try_genesis()?;
-        let nodes = backup.try_nodes()?;
+        let genesis = backup.genesis()?;
+        let nodes = backup.nodes()?;
 
         let found = genesis.zip(nodes.iter().map(|node| node.node_id).max());
         let Some((genesis, last_id)) = found else {

@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_joining::{JoinResponse, KeyFiles, RootStore};
-use proofline_proto::shell::quote;
+use proofline_text::shell::quote;
 use proofline_views::Connection;
 use tempfile::TempDir;
 

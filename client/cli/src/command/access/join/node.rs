@@ -128,7 +128,7 @@ pub(super) fn take(
     };
     let run = format!(
         "{PROGRAM} {command} --config {}",
-        proofline_proto::shell::quote(&path.to_string_lossy())
+        proofline_text::shell::quote(&path.to_string_lossy())
     );
     // Root must not run the node of the packages: its files would become root's.
     let is_service = is_packaged && !restores && fs::metadata(keys.directory)?.uid() != 0;

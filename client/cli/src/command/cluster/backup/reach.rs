@@ -5,7 +5,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_backup::Address;
-use proofline_client::BackupCheck;
+use proofline_backup_engine::BackupCheck;
 use proofline_proto::{logs, v1};
 use proofline_views::{Connection, describe};
 

@@ -10,11 +10,11 @@ use std::{
 use anyhow::{Result, ensure};
 use proofline_ledger::{approval_scope, limits::APPROVAL_COVERS_NS};
 use proofline_proto::{
-    clock,
     feature::Feature,
     logs,
     v1::{self, command::Action, entry_core::Body},
 };
+use proofline_util::clock;
 use proofline_verifier::{EntryIndex, escape};
 use proofline_views::{
     self as views, Connection, cluster::logs::is_unconfirmed, connection::Listing, describe,

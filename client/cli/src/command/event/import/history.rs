@@ -3,7 +3,8 @@
 use std::{collections::HashSet, time::Duration};
 
 use anyhow::{Result, ensure};
-use proofline_proto::{clock, v1::event::Body};
+use proofline_proto::v1::event::Body;
+use proofline_util::clock;
 
 use super::{arguments::HistoryAge, reader::ImportItem};
 

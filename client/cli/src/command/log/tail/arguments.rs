@@ -55,18 +55,9 @@ pub(crate) enum FileFormat {
 }
 
 fn size(text: &str) -> Result<u64, &'static str> {
-    let text = text.to_ascii_uppercase();
-    let text = text.trim_end_matches(['I', 'B']);
-    let unit = [("K", 10), ("M", 20), ("G", 30)]
-        .into_iter()
-        .find_map(|(unit, bits)| Some((text.strip_suffix(unit)?, bits)));
-    let (number, bits) = unit.unwrap_or((text, 0));
-
-    number
-        .trim()
-        .parse::<u64>()
+    let bytes = parse_size::Config::new().with_binary().parse_size(text);
+    bytes
         .ok()
-        .and_then(|number| number.checked_mul(1 << bits))
         .filter(|bytes| *bytes > 0)
         .ok_or("expected a size such as 500K or 64M")
 }

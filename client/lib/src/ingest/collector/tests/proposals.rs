@@ -148,7 +148,7 @@ async fn request_that_a_crash_interrupted_stays_open_while_it_can_be_repeated() 
         let mut requested = proposal().within(Duration::from_millis(300));
         requested.event.request = Some(Box::new(v1::CallerRequest {
             kind: v1::RequestKind::Call.into(),
-            received_unix_ns: proofline_proto::clock::now_unix_ns(),
+            received_unix_ns: proofline_util::clock::now_unix_ns(),
             kept_s,
             ..Default::default()
         }));

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use proofline_proto::{clock, content::DropReason, v1};
+use proofline_proto::{content::DropReason, v1};
+use proofline_util::clock;
 
 use super::{ContentLimits, ContentStats};
 use crate::ingest::{

@@ -5,7 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proofline_proto::{Reason, backoff::Backoff, content::DropReason, v1};
+use proofline_proto::{Reason, content::DropReason, v1};
+use proofline_util::backoff::Backoff;
 use prost::Message as _;
 
 use super::{

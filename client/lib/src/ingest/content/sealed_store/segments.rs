@@ -9,14 +9,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proofline_proto::durable;
+use proofline_util::durable;
+use proofline_util::file_lock::FileLock;
 use zeroize::Zeroizing;
 
 use super::{
     RecordId, legacy,
     record::{self, DESTROYED_KEY, KEY_OFFSET, Record, TAG_OFFSET},
 };
-use crate::files::lock::FileLock;
 
 const SUFFIX: &str = ".v2.segment";
 const LEGACY_SUFFIX: &str = ".segment";

@@ -21,58 +21,6 @@ fn drop_reasons(logged: &[LoggedEvent]) -> Vec<Option<DropReason>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flood_fills_only_own_share_survives_restart() {
-    let mut relayed = RelayFixture::without_rules(&format!("{ALL}\ncontent_max_mib = 1"));
-    let token = relayed.relay.token.with_file_name("quiet.token");
-    fs::copy(&relayed.relay.token, &token).unwrap();
-    fs::write(&token, "q".repeat(32)).unwrap();
-    let quiet = format!(
-        "[[caller]]\n\
-         name = \"quiet\"\n\
-         tenant = \"{TENANT}\"\n\
-         token_file = {token:?}\n\
-         agents = [\"a\"]\n\
-         subjects = [\"u\"]\n"
-    );
-    fs::write(
-        &relayed.relay.config,
-        fs::read_to_string(&relayed.relay.config).unwrap() + &quiet,
-    )
-    .unwrap();
-    relayed.relay.restart();
-    relayed.kit.stop_node();
-    for _ in 0..5 {
-        relayed.post("/v1/events", prompt("flood", 250)).await;
-    }
-    let authorization = format!("Authorization: Bearer {}\r\n", "q".repeat(32));
-    assert_eq!(
-        relayed
-            .call_as("POST", "/v1/events", &prompt("quiet", 250), &authorization)
-            .await
-            .0,
-        202
-    );
-    assert_eq!(
-        relayed
-            .metric("content_dropped_total", ",reason=\"queue_full\"")
-            .await,
-        2
-    );
-    relayed.relay.restart();
-    relayed.kit.start_node();
-
-    let (logged, full) = (relayed.settled().await, Some(DropReason::QueueFull));
-    assert_eq!(drop_reasons(&logged), [None, None, None, full, full, None]);
-    let stored: Vec<_> = relayed
-        .stored(&logged)
-        .await
-        .into_iter()
-        .map(|(_, text)| text.is_some())
-        .collect();
-    assert_eq!(stored, [true, true, true, false, false, true]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn verdicts_and_approvals_work_over_quota() {
     let relayed = RelayFixture::beside(
         ruled(),
@@ -123,4 +71,60 @@ async fn verdict_does_not_wait_for_earlier_content() {
     assert_eq!(answer["verdict"], "allow");
     assert_eq!(relayed.settled().await.len(), 1_001);
     assert_eq!(relayed.metric("content_delivered_total", "").await, 1_000);
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn flood_fills_only_own_share_survives_restart() {
+        let mut relayed = RelayFixture::without_rules(&format!("{ALL}\ncontent_max_mib = 1"));
+        let token = relayed.relay.token.with_file_name("quiet.token");
+        fs::copy(&relayed.relay.token, &token).unwrap();
+        fs::write(&token, "q".repeat(32)).unwrap();
+        let quiet = format!(
+            "[[caller]]\n\
+         name = \"quiet\"\n\
+         tenant = \"{TENANT}\"\n\
+         token_file = {token:?}\n\
+         agents = [\"a\"]\n\
+         subjects = [\"u\"]\n"
+        );
+        fs::write(
+            &relayed.relay.config,
+            fs::read_to_string(&relayed.relay.config).unwrap() + &quiet,
+        )
+        .unwrap();
+        relayed.relay.restart();
+        relayed.kit.stop_node();
+        for _ in 0..5 {
+            relayed.post("/v1/events", prompt("flood", 250)).await;
+        }
+        let authorization = format!("Authorization: Bearer {}\r\n", "q".repeat(32));
+        assert_eq!(
+            relayed
+                .call_as("POST", "/v1/events", &prompt("quiet", 250), &authorization)
+                .await
+                .0,
+            202
+        );
+        assert_eq!(
+            relayed
+                .metric("content_dropped_total", ",reason=\"queue_full\"")
+                .await,
+            2
+        );
+        relayed.relay.restart();
+        relayed.kit.start_node();
+
+        let (logged, full) = (relayed.settled().await, Some(DropReason::QueueFull));
+        assert_eq!(drop_reasons(&logged), [None, None, None, full, full, None]);
+        let stored: Vec<_> = relayed
+            .stored(&logged)
+            .await
+            .into_iter()
+            .map(|(_, text)| text.is_some())
+            .collect();
+        assert_eq!(stored, [true, true, true, false, false, true]);
+    }
 }

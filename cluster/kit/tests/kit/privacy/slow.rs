@@ -1,0 +1,6 @@
+//! Tests that take long, which `make e2e` runs.
+
+pub(crate) mod operators;
+pub(crate) mod viewing;
+
+use super::*;

@@ -1,0 +1,5 @@
+//! Tests that take long, which `make e2e` runs.
+
+pub(crate) mod reconciling;
+
+use super::*;

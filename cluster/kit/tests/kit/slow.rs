@@ -1,0 +1,9 @@
+//! Tests that take long, which `make e2e` runs.
+
+pub(crate) mod audit;
+pub(crate) mod extreme_values;
+pub(crate) mod histories;
+pub(crate) mod roles;
+pub(crate) mod succession;
+pub(crate) mod time_repair;
+pub(crate) mod timestamps;

@@ -1,0 +1,3 @@
+//! Tests that inject faults or load, or need planted bugs: the suite `faults`.
+
+pub(crate) mod planted;

@@ -1,0 +1,3 @@
+//! Tests that take long, which `make e2e` runs.
+
+pub(crate) mod raft_suite;
