@@ -14,7 +14,7 @@ use proofline_client::{generate_key, write_key};
 use proofline_cluster::{Binaries, TENANT, Tls, spiffe};
 use proofline_proto::v1::{self, command::Action};
 use proofline_util::clock;
-use proofline_verifier::rfc3339_of_nanoseconds;
+use proofline_verifier::format_rfc3339;
 use serde_json::{Value, json};
 
 use crate::{load::BenchOptions, usage};
@@ -89,7 +89,7 @@ pub(crate) async fn run(bench: &BenchOptions, shape: &LogShape) -> Result<()> {
 
 /// Returns the number of accesses.
 fn write_log(path: &Path, shape: &LogShape) -> Result<u64> {
-    let time = rfc3339_of_nanoseconds(clock::now_unix_ns());
+    let time = format_rfc3339(clock::now_unix_ns());
     let [access, noise] =
         ["system:serviceaccount:shop:bot", "system:apiserver"].map(|user| template(user, &time));
 

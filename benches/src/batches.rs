@@ -47,7 +47,7 @@ impl KeyDiversity {
                 .map(|resource| {
                     let session = resource % SESSIONS;
                     let uri = format!("file:///srv/app/{resource:04}.toml");
-                    EventTemplate::of(
+                    EventTemplate::for_session(
                         &format!("session-{session:04}"),
                         &format!("agent-{}", session % AGENTS),
                         &uri,

@@ -231,7 +231,7 @@ impl SystemUnderTest<'_> {
         let of_peer = |rows: Vec<Row>| of_appends.into_iter().zip(rows).collect();
 
         match self {
-            Self::Fresh(build, version) => fresh(bench, (build, *version), rules, loads).await,
+            Self::Fresh(build, version) => fresh(bench, build, *version, rules, loads).await,
             Self::Floor => {
                 let running = bench.cluster(3, Tls::Off).await?;
                 appends(bench, &running, KeyDiversity::Bare, loads).await
@@ -251,7 +251,8 @@ impl SystemUnderTest<'_> {
 /// The loads of appends share one cluster with rules. Each other load gets one with mutual TLS.
 async fn fresh(
     bench: &BenchOptions,
-    (build, version): (&Binaries, u32),
+    build: &Binaries,
+    version: u32,
     rules: &str,
     loads: &[Load],
 ) -> Result<Turn> {

@@ -18,7 +18,7 @@ const ID: std::ops::Range<usize> = 2..18;
 impl EventTemplate {
     /// Makes the template of one session.
     pub(crate) fn new(session: &str) -> Self {
-        Self::of(session, "agent-7", "file:///srv/app/config.toml")
+        Self::for_session(session, "agent-7", "file:///srv/app/config.toml")
     }
 
     /// Makes the template of a note in a session: as long as the others, with nothing in it to
@@ -44,7 +44,7 @@ impl EventTemplate {
     }
 
     /// Makes the template of what an agent does to a resource in a session.
-    pub(crate) fn of(session: &str, agent: &str, resource: &str) -> Self {
+    pub(crate) fn for_session(session: &str, agent: &str, resource: &str) -> Self {
         Self {
             encoded: intent(session, agent, resource, clock::now_unix_ns()).encode_to_vec(),
         }

@@ -120,7 +120,7 @@ pub(crate) async fn measure(
     let mut seconds = tokio::time::interval(Duration::from_secs(1));
     while Instant::now() < span.to {
         seconds.tick().await;
-        note(&nodes, &mut memory_max_mib)?;
+        record_peaks(&nodes, &mut memory_max_mib)?;
     }
     kill_process(frozen, Signal::CONT)?;
     let resumed = Instant::now();
@@ -134,7 +134,7 @@ pub(crate) async fn measure(
             "the node that stood still does not catch up"
         );
         seconds.tick().await;
-        note(&nodes, &mut memory_max_mib)?;
+        record_peaks(&nodes, &mut memory_max_mib)?;
     }
     let rate = |calls: u64| (calls * BATCH as u64) as f64 / frozen_for.as_secs_f64();
     Ok(OverloadResult {
@@ -223,7 +223,7 @@ async fn processes(running: &RunningCluster, admin: &Client) -> Result<Vec<Pid>>
     places.into_iter().map(process).collect()
 }
 
-fn note(nodes: &[Pid], most: &mut [u64]) -> Result<()> {
+fn record_peaks(nodes: &[Pid], most: &mut [u64]) -> Result<()> {
     for (node, most) in nodes.iter().zip(most) {
         *most = memory_mib(node.as_raw_nonzero().get().unsigned_abs())?.max(*most);
     }

@@ -117,11 +117,11 @@ pub(crate) async fn grow_and_query(
 /// session.
 pub(crate) async fn grow(client: &Client, mut lane: VolatileLane, size: LedgerSize) -> Result<()> {
     let every = size.entries / size.exported.max(1);
-    let exported = EventTemplate::of(EXPORTED, "agent-7", "file:///srv/app/exported.toml");
+    let exported = EventTemplate::for_session(EXPORTED, "agent-7", "file:///srv/app/exported.toml");
     let template = |number: u64| {
         let session = number % size.sessions;
         let resource = format!("file:///srv/app/{:04}.toml", session % RESOURCES);
-        EventTemplate::of(
+        EventTemplate::for_session(
             &format!("session-{session:05}"),
             &format!("agent-{}", session % AGENTS),
             &resource,

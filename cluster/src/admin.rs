@@ -25,7 +25,7 @@ pub(crate) struct Admin {
 }
 
 impl Admin {
-    pub(crate) fn of(plan: &Plan) -> Result<Self> {
+    pub(crate) fn from_plan(plan: &Plan) -> Result<Self> {
         Ok(Self {
             plan: plan.clone(),
             client: Client::connect(

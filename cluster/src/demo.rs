@@ -137,11 +137,11 @@ impl Demo {
 
         let binaries = Binaries::beside_current()?;
         let started = Instant::now();
-        let cluster = Cluster::of(plan, binaries.clone())
+        let cluster = Cluster::new(plan, binaries.clone())
             .lasting()
             .bootstrap()
             .await?;
-        let admin = Admin::of(&cluster.plan)?;
+        let admin = Admin::from_plan(&cluster.plan)?;
 
         let kept = keep.unwrap_or_else(|| PathBuf::from(DEFAULT_DIRECTORY));
         fs::create_dir_all(&work)?;

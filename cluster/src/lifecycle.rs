@@ -40,7 +40,7 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
 
         eprintln!("starting the cluster in {} again", root.display());
         stop_relay_and_nodes(&plan)?;
-        let mut cluster = Cluster::of(plan, binaries).lasting();
+        let mut cluster = Cluster::new(plan, binaries).lasting();
         cluster.start_all().await?;
         cluster
     } else {
@@ -49,7 +49,7 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
         plan.begin_under(apply_version)?;
         add_outlet_keys(&plan)?;
 
-        Cluster::of(plan, binaries).lasting().bootstrap().await?
+        Cluster::new(plan, binaries).lasting().bootstrap().await?
     };
 
     let plan = cluster.plan.clone();
@@ -65,7 +65,7 @@ pub(crate) async fn ensure_running(plan: &Plan) -> Result<()> {
     }
 
     stop_relay_and_nodes(plan)?;
-    let mut cluster = Cluster::of(plan.clone(), Binaries::beside_current()?).lasting();
+    let mut cluster = Cluster::new(plan.clone(), Binaries::beside_current()?).lasting();
     cluster.start_all().await?;
     leave_running(cluster).await.map(drop)
 }
@@ -118,7 +118,7 @@ pub(crate) async fn leave_running(cluster: Cluster) -> Result<PlannedRelay> {
                 format!("activated_tool_maps = true\n{config}"),
             )?;
 
-            Admin::of(&plan)?.equip().await?;
+            Admin::from_plan(&plan)?.equip().await?;
             relay
         }
     };
@@ -128,7 +128,7 @@ pub(crate) async fn leave_running(cluster: Cluster) -> Result<PlannedRelay> {
     Ok(relay)
 }
 
-pub(crate) fn note_console(plan: &Plan, process: u32) -> Result<()> {
+pub(crate) fn record_console(plan: &Plan, process: u32) -> Result<()> {
     Ok(fs::write(
         plan.root.join(CONSOLE_PROCESS),
         process.to_string(),

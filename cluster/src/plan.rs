@@ -169,25 +169,21 @@ impl Plan {
     }
 
     /// Returns the configuration file of a node.
-    #[must_use]
     pub fn config(&self, node: &PlannedNode) -> PathBuf {
         self.root.join(format!("{}.toml", node.name))
     }
 
     /// Returns the client profile of an identity: `admin`, `auditor`, or a collector's.
-    #[must_use]
     pub fn profile(&self, identity: &str) -> PathBuf {
         self.root.join("clients").join(format!("{identity}.toml"))
     }
 
     /// Returns the trust policy file.
-    #[must_use]
     pub fn policy(&self) -> PathBuf {
         self.root.join("policy.txt")
     }
 
     /// Returns the key file of an operator.
-    #[must_use]
     pub fn operator_key(&self, operator: &str) -> PathBuf {
         self.root.join("keys").join(format!("{operator}.key.pem"))
     }
@@ -302,7 +298,6 @@ impl Plan {
     }
 
     /// Returns the directory of the keys that sign for outlets: the same for every node.
-    #[must_use]
     pub fn outlet_keys(&self) -> PathBuf {
         self.root.join("outlets")
     }
@@ -533,7 +528,6 @@ impl Plan {
 }
 
 /// Returns the SPIFFE id of an identity of a development cluster.
-#[must_use]
 pub fn spiffe(identity: &str) -> String {
     format!("spiffe://{TRUST_DOMAIN}/{identity}")
 }

@@ -44,7 +44,6 @@ impl Port {
     }
 
     /// Reserves the port of an address, unless it is reserved or in use.
-    #[must_use]
     pub fn at(address: SocketAddr) -> Option<Self> {
         // Reserve first, so that the probe never binds a port that another cluster is about to use.
         let port = Self::keep(address)?;
@@ -54,7 +53,6 @@ impl Port {
 
     /// Reserves the port of a program that may be running, so that it gets it again after a
     /// restart. `None` if it is reserved already.
-    #[must_use]
     pub fn keep(address: SocketAddr) -> Option<Self> {
         let name =
             net::SocketAddr::from_abstract_name(format!("proofline-cluster/{}", address.port()))
@@ -66,7 +64,6 @@ impl Port {
     }
 
     /// Returns the address to listen on.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }

@@ -54,7 +54,6 @@ impl Binaries {
     }
 
     /// Uses the programs in a directory.
-    #[must_use]
     pub fn in_directory(directory: &Path) -> Self {
         Self {
             directory: directory.to_owned(),
@@ -62,7 +61,6 @@ impl Binaries {
     }
 
     /// Returns the path of a program.
-    #[must_use]
     pub fn path(&self, program: &str) -> PathBuf {
         self.directory.join(program)
     }
@@ -76,7 +74,6 @@ pub struct NodeProcess {
 
 impl NodeProcess {
     /// Returns the process id.
-    #[must_use]
     pub fn id(&self) -> u32 {
         self.child.id()
     }
@@ -172,10 +169,10 @@ impl Cluster {
     /// # Errors
     /// When a node cannot be prepared or does not become ready.
     pub async fn found(plan: Plan, binaries: Binaries) -> Result<Self> {
-        Self::of(plan, binaries).bootstrap().await
+        Self::new(plan, binaries).bootstrap().await
     }
 
-    /// As [`Self::found`], for a cluster that [`Self::of`] has made.
+    /// As [`Self::found`], for a cluster that [`Self::new`] has made.
     ///
     /// # Errors
     /// When a node cannot be prepared or does not become ready.
@@ -189,7 +186,6 @@ impl Cluster {
 
     /// Starts nodes outside this process's group from now on, so that those which are detached
     /// survive the end of its terminal.
-    #[must_use]
     pub fn lasting(self) -> Self {
         Self {
             is_lasting: true,
@@ -198,8 +194,7 @@ impl Cluster {
     }
 
     /// Creates a cluster from a plan, without starting any node.
-    #[must_use]
-    pub fn of(plan: Plan, binaries: Binaries) -> Self {
+    pub fn new(plan: Plan, binaries: Binaries) -> Self {
         let running = plan.nodes.iter().map(|_| None).collect();
         Self {
             plan,
@@ -366,7 +361,6 @@ impl Cluster {
     }
 
     /// Returns the log file of a node.
-    #[must_use]
     pub fn log(&self, node: &PlannedNode) -> PathBuf {
         self.plan.root.join(format!("{}.log", node.name))
     }
@@ -473,7 +467,6 @@ impl Cluster {
     }
 
     /// Returns the process id of the node at `index`, if it is running.
-    #[must_use]
     pub fn process_id(&self, index: usize) -> Option<u32> {
         self.running.get(index)?.as_ref().map(NodeProcess::id)
     }
@@ -486,7 +479,6 @@ impl Cluster {
     }
 
     /// Leaves the processes running after this is dropped, and returns their ids.
-    #[must_use]
     pub fn detach(mut self) -> Vec<u32> {
         let processes = self.running.iter_mut().filter_map(Option::take);
         processes

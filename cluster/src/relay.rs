@@ -274,7 +274,6 @@ impl PlannedRelay {
     }
 
     /// Returns whether it listens on the default address.
-    #[must_use]
     pub fn has_default_address(&self) -> bool {
         self.address == DEFAULT_ADDRESS
     }

@@ -34,7 +34,6 @@ pub enum CensusMismatch {
         /// Events that it is.
         found: usize,
     },
-    /// An event is of no span of the input.
     #[error("entry {0} records an event of a span that is not in the input")]
     Stranger(u64),
     /// An event was refused.
@@ -138,13 +137,11 @@ impl Census {
     }
 
     /// Returns the sessions, by tenant and id, with the number of their entries.
-    #[must_use]
     pub fn sessions(&self) -> &BTreeMap<(String, String), u64> {
         &self.sessions
     }
 
     /// Returns the number of entries, and of events among them.
-    #[must_use]
     pub fn counted(&self) -> (u64, usize) {
         (self.next_index, self.events)
     }

@@ -42,7 +42,6 @@ pub struct FaultOutcome {
 
 impl FaultOutcome {
     /// A fault that was there, and what was counted. When nothing was, it does not count as seen.
-    #[must_use]
     pub fn counted<const N: usize>(counts: [(&str, u64); N], story: impl Into<String>) -> Self {
         let evidence: FaultEvidence = counts
             .into_iter()
@@ -56,13 +55,11 @@ impl FaultOutcome {
     }
 
     /// Tells whether the fault was there and showed.
-    #[must_use]
     pub fn is_seen(&self) -> bool {
         self.installed == Installed::Installed && self.evidence.values().any(|count| *count > 0)
     }
 
     /// A fault that did not fit what the cluster was like.
-    #[must_use]
     pub fn skipped(why: impl Into<String>) -> Self {
         Self {
             installed: Installed::Skipped,
@@ -72,7 +69,6 @@ impl FaultOutcome {
     }
 
     /// A fault of which it is unknown whether it took effect.
-    #[must_use]
     pub fn indeterminate(why: impl Into<String>) -> Self {
         Self {
             installed: Installed::Indeterminate,
@@ -82,7 +78,6 @@ impl FaultOutcome {
     }
 
     /// Returns the counts as text.
-    #[must_use]
     pub fn summary(&self) -> String {
         let mut text = String::new();
         for (name, count) in &self.evidence {
@@ -154,7 +149,6 @@ impl NodeLane<'_> {
     }
 
     /// Returns the nodes in some slots.
-    #[must_use]
     pub fn nodes(&self, places: &[Place]) -> Vec<NodeId> {
         places
             .iter()

@@ -77,9 +77,6 @@ pub struct CleanupReport {
 
 impl RunMark {
     /// Marks a run whose directory is `directory`, under a name that no other run has.
-    ///
-    /// # Errors
-    /// [`LeftoversError`].
     pub fn place(directory: &Path) -> Result<Self, LeftoversError> {
         fs::create_dir_all(MARKS).map_err(|source| file_error(Path::new(MARKS), source))?;
         let (process, started) = (process::id(), started(process::id()).unwrap_or(0));
@@ -105,7 +102,6 @@ impl RunMark {
     }
 
     /// Returns the name of the run: what its namespaces are called after.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }

@@ -27,7 +27,6 @@ pub struct Port(pub usize);
 impl Port {
     /// Returns the port's address. Every run uses the same addresses, which exist only in its
     /// namespaces.
-    #[must_use]
     pub fn address(self) -> Ipv4Addr {
         Ipv4Addr::new(10, 77, 0, u8::try_from(self.0 + 1).unwrap_or(u8::MAX))
     }
@@ -44,7 +43,6 @@ pub struct Link {
 
 impl Link {
     /// Returns both directions between two ports.
-    #[must_use]
     pub fn both(one: Port, other: Port) -> [Self; 2] {
         [
             Self {

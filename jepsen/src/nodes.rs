@@ -24,7 +24,6 @@ pub struct Place(pub usize);
 
 impl Place {
     /// Returns the slot's port on the switch.
-    #[must_use]
     pub fn port(self) -> Port {
         Port(self.0)
     }

@@ -28,7 +28,6 @@ pub enum OfflineError {
         /// What the system said.
         source: io::Error,
     },
-    /// The database cannot be opened or read.
     #[error("cannot read the database of the {what}: {source}")]
     Database {
         /// Which.

@@ -45,9 +45,6 @@ pub const NEEDED: [(&str, &str); 8] = [
 ];
 
 /// Runs a program to its end and returns what it wrote to standard output.
-///
-/// # Errors
-/// [`ProgramError`].
 pub fn run(program: &str, arguments: &[&str]) -> Result<String, ProgramError> {
     let output = Command::new(program)
         .args(arguments)
@@ -77,7 +74,6 @@ fn missing(program: &str, source: io::Error) -> ProgramError {
 }
 
 /// Tells whether a program is on the path.
-#[must_use]
 pub fn is_installed(program: &str) -> bool {
     std::env::var_os("PATH").is_some_and(|path| {
         std::env::split_paths(&path).any(|directory| directory.join(program).is_file())

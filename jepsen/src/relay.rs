@@ -160,7 +160,6 @@ impl Relay {
     }
 
     /// Returns the last line of its log.
-    #[must_use]
     pub fn last_words(&self) -> String {
         match fs::read_to_string(&self.log) {
             Ok(log) => log.lines().last().unwrap_or("its log is empty").to_owned(),
@@ -239,7 +238,6 @@ pub struct RelayCaller {
 
 impl RelayCaller {
     /// Records as `actor`.
-    #[must_use]
     pub fn new(actor: Actor) -> Self {
         Self { actor, sessions: 0 }
     }
@@ -303,7 +301,6 @@ impl RelayCaller {
     }
 
     /// Returns the session of the newest event.
-    #[must_use]
     pub fn last_session(&self) -> String {
         format!("relayed-{}", self.sessions)
     }

@@ -108,7 +108,7 @@ pub async fn run(order: &RunOptions, ground: RunEnvironment) -> Result<Verdict> 
         order.nodes, ground.name
     );
     fleet.found().await?;
-    let observer = ClusterObserver::of(&fleet.plan.profile("admin"), order.nodes)?;
+    let observer = ClusterObserver::new(&fleet.plan.profile("admin"), order.nodes)?;
     fleet.add_learners(&observer, &ground.control).await?;
     let has_relay = !schedule.lane(Lane::Relay).is_empty();
     let mut relay = if has_relay {
@@ -117,7 +117,7 @@ pub async fn run(order: &RunOptions, ground: RunEnvironment) -> Result<Verdict> 
         None
     };
 
-    let work = WorkloadConfig::of_plan(&fleet.plan, order.seed, "run", WorkloadShape::USUAL)?;
+    let work = WorkloadConfig::from_plan(&fleet.plan, order.seed, "run", WorkloadShape::USUAL)?;
     let work = workload::start(work, recorder.clone())
         .await
         .context("no work for the cluster")?;
@@ -145,7 +145,8 @@ pub async fn run(order: &RunOptions, ground: RunEnvironment) -> Result<Verdict> 
         relay.as_mut(),
         &observer,
         &ground.control,
-        (work, payloads),
+        work,
+        payloads,
     )
     .await;
     let relay_failures = relay.map(|relay| relay.failures).unwrap_or_default();
@@ -156,7 +157,7 @@ pub async fn run(order: &RunOptions, ground: RunEnvironment) -> Result<Verdict> 
         .context("the history is not whole")?;
     let history = History::read(&history)?.by_tenant();
     let finals = finals(&fleet, &history)?;
-    let measures = Measures::of(&history, recovered_ms.as_ref().ok().copied());
+    let measures = Measures::from_history(&history, recovered_ms.as_ref().ok().copied());
     let case = RecordedRun {
         history,
         finals,
@@ -173,7 +174,7 @@ pub async fn run(order: &RunOptions, ground: RunEnvironment) -> Result<Verdict> 
         .chain(recovered_ms.err())
         .map(|error| format!("{error:#}"))
         .collect();
-    let verdict = Verdict::of(
+    let verdict = Verdict::new(
         order,
         &case.history,
         measures,
@@ -224,7 +225,7 @@ fn prepare(
     let wants_clocks = order
         .faults
         .iter()
-        .any(|fault| FaultGroup::of(*fault) == FaultGroup::Clock);
+        .any(|fault| FaultGroup::from_fault(*fault) == FaultGroup::Clock);
     let plan = FleetPlan {
         run: name,
         directory,
@@ -292,7 +293,8 @@ async fn recover(
     relay: Option<&mut RelayLane>,
     observer: &ClusterObserver,
     control: &SwitchControl,
-    (work, payloads): (Workloads, Option<PayloadWorkload>),
+    work: Workloads,
+    payloads: Option<PayloadWorkload>,
 ) -> Result<u64> {
     control.clear()?;
     NodeLane {

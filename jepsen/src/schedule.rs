@@ -82,8 +82,7 @@ pub struct Schedule {
 
 impl FaultGroup {
     /// Returns the group that a fault belongs to.
-    #[must_use]
-    pub fn of(fault: Fault) -> Self {
+    pub fn from_fault(fault: Fault) -> Self {
         match fault {
             Fault::Kill
             | Fault::KillLeader
@@ -143,12 +142,11 @@ impl FaultGroup {
     }
 
     /// Returns all faults of some groups, in a fixed order and once each.
-    #[must_use]
     pub fn faults(groups: &[Self]) -> Vec<Fault> {
         let is_wanted = |fault: &Fault| {
             groups
                 .iter()
-                .any(|group| *group == Self::All || *group == Self::of(*fault))
+                .any(|group| *group == Self::All || *group == Self::from_fault(*fault))
         };
         Fault::value_variants()
             .iter()
@@ -160,9 +158,8 @@ impl FaultGroup {
 
 impl Lane {
     /// Returns which lane injects a fault.
-    #[must_use]
-    pub fn of(fault: Fault) -> Self {
-        match FaultGroup::of(fault) {
+    pub fn from_fault(fault: Fault) -> Self {
+        match FaultGroup::from_fault(fault) {
             FaultGroup::Network => Self::Network,
             FaultGroup::Relay => Self::Relay,
             FaultGroup::All
@@ -202,14 +199,13 @@ impl Schedule {
     /// Draws the faults of a run that lasts `length`, out of `faults`, for `places` slots.
     ///
     /// Each lane takes its faults in rounds: every one once, in random order, then all again.
-    #[must_use]
     pub fn draw(seed: u64, length: Duration, faults: &[Fault], places: usize) -> Self {
         let mut drawn = Vec::new();
         for lane in [Lane::Network, Lane::Nodes, Lane::Relay] {
             let of_lane: Vec<Fault> = faults
                 .iter()
                 .copied()
-                .filter(|fault| Lane::of(*fault) == lane && !LAST.contains(fault))
+                .filter(|fault| Lane::from_fault(*fault) == lane && !LAST.contains(fault))
                 .collect();
             drawn.extend(draw_lane(seed, lane, length, &of_lane, places));
         }
@@ -229,17 +225,15 @@ impl Schedule {
     }
 
     /// Returns the faults of one lane.
-    #[must_use]
     pub fn lane(&self, lane: Lane) -> Vec<Planned> {
         self.faults
             .iter()
             .copied()
-            .filter(|planned| Lane::of(planned.fault) == lane)
+            .filter(|planned| Lane::from_fault(planned.fault) == lane)
             .collect()
     }
 
     /// Returns the faults that it holds, once each.
-    #[must_use]
     pub fn distinct(&self) -> Vec<Fault> {
         let faults: BTreeSet<Fault> = self.faults.iter().map(|planned| planned.fault).collect();
         faults.into_iter().collect()
@@ -258,7 +252,7 @@ fn draw_lane(
         Lane::Nodes => "schedule of the nodes",
         Lane::Relay => "schedule of the relay",
     };
-    let mut random = Random::of(seed, purpose);
+    let mut random = Random::new(seed, purpose);
     let (mut at, mut drawn, mut round) = (QUIET, Vec::new(), Vec::new());
     loop {
         if round.is_empty() {
@@ -287,7 +281,7 @@ fn draw_lane(
 }
 
 fn last(seed: u64, length: Duration, fault: Fault) -> Planned {
-    let mut random = Random::of(seed, "last fault");
+    let mut random = Random::new(seed, "last fault");
     let (from, to) = lasts_ms(fault);
     let duration = Duration::from_millis(random.between(from, to));
     Planned {
@@ -362,7 +356,7 @@ mod tests {
         assert!(
             FaultGroup::faults(&[FaultGroup::Clock])
                 .iter()
-                .all(|fault| Lane::of(*fault) == Lane::Nodes)
+                .all(|fault| Lane::from_fault(*fault) == Lane::Nodes)
         );
         assert_eq!(FaultGroup::faults(&[FaultGroup::Clock]).len(), 5);
         assert_eq!(

@@ -18,7 +18,6 @@ pub enum SpanKind {
 
 impl SpanKind {
     /// Returns how many events such a span becomes.
-    #[must_use]
     pub const fn events(self) -> usize {
         match self {
             Self::InvokeAgent | Self::ExecuteTool => 2,

@@ -114,9 +114,6 @@ pub async fn run(
 }
 
 /// Like [`run`], with the address to which the scenario `backup` writes.
-///
-/// # Errors
-/// As [`run`].
 pub async fn run_with_backup_at(
     address: &str,
     scenario: Scenario,

@@ -117,7 +117,7 @@ impl WorkloadConfig {
     ///
     /// # Errors
     /// When files cannot be written.
-    pub fn of_plan(
+    pub fn from_plan(
         plan: &Plan,
         seed: u64,
         prefix: &str,
@@ -213,8 +213,8 @@ pub struct Workloads {
 /// minute.
 pub async fn start(config: WorkloadConfig, recorder: Recorder) -> Result<Workloads, WorkloadError> {
     let auditor = Profile::load(&config.auditor)?;
-    let admin = NodeConnections::of(&Profile::load(&config.admin)?, &config.nodes)?;
-    let reading = NodeConnections::of(&auditor, &config.nodes)?;
+    let admin = NodeConnections::new(&Profile::load(&config.admin)?, &config.nodes)?;
+    let reading = NodeConnections::new(&auditor, &config.nodes)?;
     let (stop, stopping) = watch::channel(false);
     let stage = WorkloadContext {
         seed: config.seed,

@@ -66,9 +66,6 @@ pub struct RunNetwork {
 impl RunNetwork {
     /// Removes what dead runs left behind, and makes the network of a new one: a namespace for each
     /// of `nodes` nodes, and one for the clients.
-    ///
-    /// # Errors
-    /// [`WorldError`].
     pub fn raise(
         directory: &Path,
         nodes: usize,
@@ -99,44 +96,32 @@ impl RunNetwork {
     }
 
     /// Returns the name of the run.
-    #[must_use]
     pub fn name(&self) -> &str {
         self.mark.name()
     }
 
     /// Returns the directory of the run.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
     /// Takes the calling thread, and all that it starts from now on, to where the clients are.
-    ///
-    /// # Errors
-    /// [`WorldError`].
     pub fn enter(&self) -> Result<(), WorldError> {
         Ok(self.clients.enter()?)
     }
 
     /// Hands the namespaces of the nodes over; the second time there are none.
-    #[must_use]
     pub fn take_nodes(&mut self) -> Vec<Namespace> {
         std::mem::take(&mut self.nodes)
     }
 
     /// Returns what changes the network.
-    ///
-    /// # Errors
-    /// [`WorldError`].
     pub fn control(&self) -> Result<SwitchControl, WorldError> {
         Ok(self.switch.control()?)
     }
 }
 
 /// Says what this machine lacks, before anything is made.
-///
-/// # Errors
-/// [`WorldError`].
 pub fn check_machine() -> Result<(), WorldError> {
     if !rustix::process::geteuid().is_root() {
         return Err(WorldError::NotRoot);

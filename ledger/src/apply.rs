@@ -77,7 +77,7 @@ impl Ledger {
         let log = Log::open(store)?;
         let (rules, tool_maps) = activation::active(store)?.unzip();
         Ok(Self {
-            sessions: SessionCache::of_log(log.size().log()),
+            sessions: SessionCache::for_log(log.size().log()),
             log,
             memory: RowCache::default(),
             intents: IntentCache::default(),
@@ -125,9 +125,6 @@ impl Ledger {
 
     /// Applies one group like [`Self::apply`] and returns its outcomes. The rows to commit are not
     /// copied: borrow them with [`Self::written`].
-    ///
-    /// # Errors
-    /// As [`Self::apply`].
     pub fn apply_in_place(
         &mut self,
         store: &impl Store,
@@ -145,7 +142,7 @@ impl Ledger {
         group: &PreparedGroup,
         memory: &mut RowCache,
     ) -> Result<Vec<Outcome>, StoreFault> {
-        let mut writes = WriteSet::of_apply(store, memory, self.log.next());
+        let mut writes = WriteSet::for_apply(store, memory, self.log.next());
         let mut outcomes = Vec::with_capacity(group.items.len());
         self.sessions.trim();
 
@@ -248,7 +245,7 @@ impl Ledger {
 
         self.log.append(
             writes,
-            EntryDraft::of(v1::entry_core::Body::Genesis(genesis.clone())),
+            EntryDraft::from_body(v1::entry_core::Body::Genesis(genesis.clone())),
         );
         Ok(Outcome::Began)
     }
@@ -298,7 +295,6 @@ impl Ledger {
 }
 
 /// Reads the tree size from a stored checkpoint.
-#[must_use]
 pub fn note_size(note: &[u8]) -> Option<u64> {
     logs::note_size(note)
 }

@@ -55,7 +55,6 @@ fn spec_of(action: &Action) -> CommandSpec<'_> {
 }
 
 /// Returns the tenant that a command belongs to.
-#[must_use]
 pub fn owner_of(action: &Action) -> Owner<'_> {
     spec_of(action).owner
 }
@@ -100,7 +99,7 @@ pub(crate) fn apply(
     };
 
     // Looked up first, because the command may remove what it refers to.
-    let tenant_id = match Referent::of(&command.action) {
+    let tenant_id = match Referent::from_action(&command.action) {
         Some(referent) if Feature::EntryKinds.is_in(tx.ledger.log.version) => {
             owner::tenant_of_referent(tx.writes, referent)?
         }

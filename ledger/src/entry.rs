@@ -17,7 +17,6 @@ use crate::{
 const COMPARED_MAX: usize = 16;
 
 /// Parses an entry and its core.
-#[must_use]
 pub fn parse(entry: &[u8]) -> Option<(v1::Entry, v1::EntryCore)> {
     let entry = v1::Entry::decode(entry).ok()?;
     let core = v1::EntryCore::decode(entry.core.clone()).ok()?;
@@ -25,17 +24,11 @@ pub fn parse(entry: &[u8]) -> Option<(v1::Entry, v1::EntryCore)> {
 }
 
 /// Returns one entry's exact bytes.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn entry(store: &impl Store, index: EntryIndex) -> Result<Option<Vec<u8>>, StoreFault> {
     store.get(Table::Entries, &key::entry(index))
 }
 
 /// Returns the exact bytes of the entries `from..to`, at most `limit` of them.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn entries(
     store: &impl Store,
     from: EntryIndex,
@@ -57,9 +50,6 @@ pub(crate) fn damaged(index: EntryIndex) -> StoreFault {
 
 /// Returns whether a receipt matches this log: the batch's first entries are at the receipt's
 /// indexes and have its verdicts. Checks at most 16 events.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn is_receipt_of(
     store: &impl Store,
     response: &v1::AppendResponse,
@@ -90,9 +80,6 @@ fn is_of(entry: &[u8], response: &v1::AppendResponse) -> bool {
 }
 
 /// Returns whether an entry of this log is this command.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn is_command_at(
     store: &impl Store,
     index: EntryIndex,
@@ -107,7 +94,6 @@ pub fn is_command_at(
 }
 
 /// Returns whether an entry records an action that required approval.
-#[must_use]
 pub fn asks_for_approval(entry: &[u8]) -> bool {
     receipt(entry).is_some_and(|receipt| receipt.verdict() == v1::Verdict::RequireApproval)
 }

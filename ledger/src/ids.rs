@@ -53,25 +53,21 @@ coordinate!(
 
 impl TreeSize {
     /// Returns the number of the log.
-    #[must_use]
     pub fn log(self) -> u32 {
         proofline_proto::logs::log_of(self.0)
     }
 
     /// Returns the size of the same log before its genesis.
-    #[must_use]
     pub const fn start(self) -> Self {
         Self(proofline_proto::logs::start(self.0))
     }
 
     /// Returns the number of leaves.
-    #[must_use]
     pub const fn leaves(self) -> u64 {
         proofline_proto::logs::within(self.0)
     }
 
     /// Returns whether the tree of this size has an entry.
-    #[must_use]
     pub const fn contains(self, index: EntryIndex) -> bool {
         self.start().0 <= index.0 && index.0 < self.0
     }

@@ -47,7 +47,6 @@ pub use model::target::event_targets;
 pub use offline::rehearsal::Rehearsal;
 pub use offline::replay::{CheckedSignatures, Divergence, MapCheck, Replay, ReplayEntry};
 pub use offline::simulation::{RuleComparison, RuleDifference, Simulation};
-#[doc(hidden)]
 pub use offline::volume::EventVolume;
 pub use prepare::{
     PreparedAccess, PreparedBatch, PreparedCommand, PreparedCommitment, PreparedDelivery,
@@ -56,7 +55,6 @@ pub use prepare::{
 pub use proofline_format::{
     BundleFile, is_currency, is_token_access, pack_bundle, tool_maps_digest, unpack_bundle,
 };
-#[doc(hidden)]
 pub use reads::batch_proof::BatchTree;
 pub use reads::batch_proof::SignedBatch;
 pub use reads::completeness::received as received_index;

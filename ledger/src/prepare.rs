@@ -122,7 +122,6 @@ pub struct PreparedAccess {
 impl PreparedGroup {
     /// Returns whether all signatures were checked for this log of the ledger. If not, the log
     /// changed meanwhile: decode the group again.
-    #[must_use]
     pub fn is_for(&self, origin: &str) -> bool {
         let log = logs::number(origin);
         self.items.iter().all(|item| match item {
@@ -140,7 +139,6 @@ impl PreparedGroup {
     }
 
     /// Parses the exact bytes of a `Group` for the ledger `origin`.
-    #[must_use]
     pub fn decode(bytes: &Bytes, origin: &str) -> Self {
         match peer::Group::decode(bytes.clone()) {
             Ok(group) => Self {
@@ -221,7 +219,7 @@ impl SignedBatch {
             .events
             .into_iter()
             .zip(leaves)
-            .map(|(exact, leaf)| PreparedEvent::of(exact, leaf))
+            .map(|(exact, leaf)| PreparedEvent::from_exact(exact, leaf))
             .collect();
         for event in withheld {
             let slot = events.get_mut(event.offset as usize);
@@ -242,10 +240,10 @@ impl SignedBatch {
             events_root: events_root(&events).0.to_vec(),
             signature: batch.signature,
         };
-        Self::of(statement, events, origin)
+        Self::new(statement, events, origin)
     }
 
-    fn of(
+    fn new(
         statement: v1::BatchStatement,
         events: Vec<PreparedEvent>,
         origin: &str,
@@ -283,7 +281,6 @@ impl SignedBatch {
 
 impl PreparedItem {
     /// Parses one item for the ledger `origin`.
-    #[must_use]
     pub fn new(item: peer::Item, origin: &str) -> Self {
         use peer::item::Item;
         match item.item {
@@ -332,7 +329,7 @@ impl PreparedBatch {
         events: Vec<PreparedEvent>,
         origin: &str,
     ) -> Result<Self, Refusal> {
-        SignedBatch::of(statement, events, origin)?.check(origin)
+        SignedBatch::new(statement, events, origin)?.check(origin)
     }
 
     /// Rebuilds a batch from committed entries: its signature was checked before it was committed.
@@ -341,7 +338,7 @@ impl PreparedBatch {
         events: Vec<PreparedEvent>,
         origin: &str,
     ) -> Result<Self, Refusal> {
-        Ok(SignedBatch::of(statement, events, origin)?.authentic())
+        Ok(SignedBatch::new(statement, events, origin)?.authentic())
     }
 
     fn unchecked(
@@ -412,7 +409,7 @@ fn group_roots(events: &[PreparedEvent]) -> Vec<u8> {
 impl PreparedEvent {
     pub(crate) fn new(exact: Bytes) -> Self {
         let leaf = ContentHash::leaf(&exact);
-        Self::of(exact, leaf)
+        Self::from_exact(exact, leaf)
     }
 
     /// The batch's signature covers the leaf, so the leader cannot invent a withheld event.
@@ -432,7 +429,7 @@ impl PreparedEvent {
         reason == Some(v1::RejectionReason::PrivateData)
     }
 
-    fn of(exact: Bytes, leaf: Hash) -> Self {
+    fn from_exact(exact: Bytes, leaf: Hash) -> Self {
         Self {
             leaf,
             bytes: exact.len() as u64,

@@ -154,17 +154,11 @@ impl RuleSet {
     }
 
     /// Reads a rule set, and checks it as a log of this apply version does.
-    ///
-    /// # Errors
-    /// As [`Self::parse`].
     pub fn parse_under(text: &str, version: u32) -> Result<Self, Vec<RuleProblem>> {
         stacker::grow(PARSING_STACK_BYTES, || Self::build(text, version))
     }
 
     /// Reads a rule set that a log accepted under any apply version.
-    ///
-    /// # Errors
-    /// As [`Self::parse`].
     pub fn parse_activated(text: &str) -> Result<Self, Vec<RuleProblem>> {
         let before_bundles = Feature::RuleBundles.version() - 1;
         Self::parse(text)
@@ -175,13 +169,11 @@ impl RuleSet {
     }
 
     /// Returns whether a rule reads an attribute of the context.
-    #[must_use]
     pub fn reads(&self, attribute: &str) -> bool {
         self.candidates.iter().any(|it| it.reads(attribute))
     }
 
     /// Returns whether one rule reads an attribute of the context.
-    #[must_use]
     pub fn rule_reads(&self, id: &str, attribute: &str) -> bool {
         self.candidates
             .iter()
@@ -189,7 +181,6 @@ impl RuleSet {
     }
 
     /// Returns a rule that names a tool by `alias`, and would miss it under its `own` name.
-    #[must_use]
     pub fn rule_for_alias(&self, alias: &str, own: &str) -> Option<&str> {
         let mut about_tools = self.candidates.iter().filter(|it| it.reads("tool"));
         let found = about_tools.find(|it| {
@@ -243,7 +234,7 @@ impl RuleSet {
             .iter()
             .filter(|it| match it.exception {
                 Some(_) => it.rule.stops(),
-                None => matches!(Approver::of(&it.policy), Ok(Approver::Initiator)),
+                None => matches!(Approver::from_policy(&it.policy), Ok(Approver::Initiator)),
             })
             .map(|it| it.rule.id.clone())
             .collect();
@@ -279,20 +270,17 @@ impl RuleSet {
     }
 
     /// Returns the exact text.
-    #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 
     /// Returns the source text of one rule.
-    #[must_use]
     pub fn source(&self, id: &str) -> Option<&str> {
         let (_, span) = self.spans().find(|(known, _)| *known == id)?;
         self.text.get(span)
     }
 
     /// Returns each rule's id, and where it is in the text, in that order.
-    #[doc(hidden)]
     pub fn spans(&self) -> impl Iterator<Item = (&str, std::ops::Range<usize>)> {
         // Candidates are in the order of the text, as statements are.
         let statements = statement::statements(&self.text).into_iter();
@@ -303,8 +291,6 @@ impl RuleSet {
     }
 
     /// Returns a rule in Cedar's JSON, and the actions in its scope with whether each is an intent.
-    #[doc(hidden)]
-    #[must_use]
     pub fn definition(&self, id: &str) -> Option<(serde_json::Value, Vec<(&'static str, bool)>)> {
         let candidate = self.candidates.iter().find(|it| it.id == id)?;
         let policy = candidate.policies.policy(&policy_id(id))?;
@@ -317,7 +303,6 @@ impl RuleSet {
     }
 
     /// Returns the digest of engine, schema and text, without the tenants' own exceptions.
-    #[must_use]
     pub fn digest(&self) -> Hash {
         self.digest
     }
@@ -328,13 +313,11 @@ impl RuleSet {
     }
 
     /// Returns the rule with an id.
-    #[must_use]
     pub fn rule(&self, id: &str) -> Option<&Rule> {
         self.rules.get(id)
     }
 
     /// Returns whether the person that a call is made for may confirm it, if these rules hold it.
-    #[must_use]
     pub fn allows_confirmation<'a>(&self, ids: impl IntoIterator<Item = &'a str>) -> bool {
         let mut ids = ids.into_iter().peekable();
         ids.peek().is_some() && ids.all(|id| self.confirmable.contains(id))
@@ -347,7 +330,6 @@ impl RuleSet {
     }
 
     /// Says how many rules only observe; `None` if none does.
-    #[must_use]
     pub fn observing_notice(&self) -> Option<String> {
         let stopping = self.stopping_rules().count();
         let what = match self.observing_rules().count() {
@@ -364,7 +346,6 @@ impl RuleSet {
     }
 
     /// Returns whether any rule can stop a call.
-    #[must_use]
     pub fn enforces_any(&self) -> bool {
         self.stopping_rules().any(|rule| rule.mode == Mode::Enforce)
     }
@@ -376,24 +357,22 @@ impl RuleSet {
 
     /// Returns whether a finding is of an observing rule that would have stopped its call. A rule
     /// that the set lacks may have.
-    #[must_use]
     pub fn would_have_stopped(&self, finding: &v1::Finding) -> bool {
         finding.kind() == v1::FindingKind::ObserveOnly
             && self.rule(&finding.rule_id).is_none_or(Rule::stops)
     }
 
     /// Returns the rules that can match an action, by id.
-    #[must_use]
     pub fn rules_of(&self, action: &str) -> BTreeSet<&str> {
         self.by_action
             .get(action)
             .into_iter()
-            .flat_map(|action_rules| self.of_action(action_rules))
+            .flat_map(|action_rules| self.for_action(action_rules))
             .map(|candidate| candidate.id.as_str())
             .collect()
     }
 
-    fn of_action<'a>(
+    fn for_action<'a>(
         &'a self,
         action_rules: &'a ActionRules,
     ) -> impl Iterator<Item = &'a Candidate> {
@@ -404,13 +383,11 @@ impl RuleSet {
     }
 
     /// Returns the schema that rules are checked against, in Cedar's notation.
-    #[must_use]
     pub fn schema() -> &'static str {
         &SCHEMA
     }
 
     /// Returns whether the set denies even an unremarkable event, for every action.
-    #[must_use]
     pub fn denies_everything(&self) -> bool {
         on_deep_stack(|| {
             ACTIONS.iter().all(|(action, _)| {
@@ -423,15 +400,12 @@ impl RuleSet {
 
     /// Returns the ids of the rules that fire on these facts, whatever their consequence. No
     /// exception counts as expired, and the workload and the model count as absent.
-    #[must_use]
     pub fn evaluate(&self, facts: &v1::Facts) -> BTreeSet<String> {
         self.evaluate_at(facts, None, UnixNanos(0)).0
     }
 
     /// As [`Self::evaluate`] and [`Self::denies`], for an event that is committed at a time. Only
     /// the event tells a rule its workload and its model.
-    #[doc(hidden)]
-    #[must_use]
     pub fn evaluate_at(
         &self,
         facts: &v1::Facts,
@@ -446,7 +420,6 @@ impl RuleSet {
     }
 
     /// Returns whether a rule denies an event with these facts.
-    #[must_use]
     pub fn denies(&self, facts: &v1::Facts) -> bool {
         self.evaluate_at(facts, None, UnixNanos(0)).1
     }
@@ -469,7 +442,7 @@ impl RuleSet {
     fn matches<'a>(&'a self, input: RuleInput<'_>) -> impl Iterator<Item = (&'a Rule, FireReason)> {
         let action_rules = self.by_action.get(input.facts.action.as_str());
         action_rules.into_iter().flat_map(move |action_rules| {
-            self.of_action(action_rules)
+            self.for_action(action_rules)
                 .filter(move |candidate| candidate.guard.may_match(input))
                 .filter_map(move |candidate| {
                     let because = self.evaluate_rule(&action_rules.uid, candidate, input)?;

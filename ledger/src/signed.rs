@@ -61,7 +61,6 @@ pub struct StatementFields<'a> {
 }
 
 /// Returns the bytes that a batch signature covers.
-#[must_use]
 pub fn batch(origin: &str, fields: &StatementFields<'_>) -> Vec<u8> {
     Layout::new(BATCH_LABEL, origin)
         .bytes(fields.public_key)
@@ -76,7 +75,6 @@ pub fn batch(origin: &str, fields: &StatementFields<'_>) -> Vec<u8> {
 }
 
 /// Returns the bytes that an `OpenLane` signature covers.
-#[must_use]
 pub fn open_lane(origin: &str, request: &v1::SignedOpenLane) -> Vec<u8> {
     Layout::new(OPEN_LANE_LABEL, origin)
         .bytes(&request.public_key)
@@ -87,7 +85,6 @@ pub fn open_lane(origin: &str, request: &v1::SignedOpenLane) -> Vec<u8> {
 }
 
 /// Returns the bytes that each signature of a command covers.
-#[must_use]
 pub fn command(signed_command: &v1::SignedCommand) -> Vec<u8> {
     let length = u32::try_from(signed_command.command.len()).unwrap_or(u32::MAX);
     Layout::new(COMMAND_LABEL, &signed_command.origin)
@@ -99,7 +96,6 @@ pub fn command(signed_command: &v1::SignedCommand) -> Vec<u8> {
 }
 
 /// Returns the bytes that a node's signature of a delivery covers.
-#[must_use]
 pub fn outlet_delivery(origin: &str, delivery: &v1::OutletDelivery) -> Vec<u8> {
     Layout::new(OUTLET_DELIVERY_LABEL, origin)
         .bytes(&delivery.public_key)
@@ -119,7 +115,6 @@ pub fn outlet_delivery(origin: &str, delivery: &v1::OutletDelivery) -> Vec<u8> {
 }
 
 /// Returns the bytes that a node's signature of an access covers.
-#[must_use]
 pub fn access(origin: &str, record: &v1::AccessRecorded) -> Vec<u8> {
     let length = u32::try_from(record.question.len()).unwrap_or(u32::MAX);
     Layout::new(ACCESS_LABEL, origin)
@@ -155,7 +150,6 @@ pub struct Claim<'a> {
 
 impl Claim<'_> {
     /// Checks the signature as `verify_strict` does. A pure function of the claim.
-    #[must_use]
     pub fn check(&self) -> SignatureCheck {
         // `verify` passes only the canonical encoding of R, so its bytes tell whether it has small
         // order. `verify_strict` takes a square root for that: a fifth of the check.
@@ -209,7 +203,6 @@ fn decompressed(bytes: &[u8; 32]) -> Option<VerifyingKey> {
 }
 
 /// Checks one Ed25519 signature as `verify_strict` does. A pure function of its arguments.
-#[must_use]
 pub fn check(public_key: &[u8], message: &[u8], signature: &[u8]) -> SignatureCheck {
     Claim {
         public_key,
@@ -231,7 +224,6 @@ const TOGETHER_MIN: usize = 4;
 /// that each claim is valid, with one exception that only the key holder can create: a signature
 /// that differs from a valid one by a small-order point. So this may repeat a strict check, but not
 /// replace it.
-#[must_use]
 pub fn check_together(claims: &[Claim<'_>]) -> SignatureCheck {
     if claims.len() < TOGETHER_MIN {
         return SignatureCheck::Forged;
@@ -251,7 +243,6 @@ pub fn check_together(claims: &[Claim<'_>]) -> SignatureCheck {
 }
 
 /// Returns whether a key may be registered: a canonical point that is not of small order.
-#[must_use]
 pub fn is_strong_key(public_key: &[u8]) -> bool {
     public_key
         .try_into()
@@ -261,7 +252,6 @@ pub fn is_strong_key(public_key: &[u8]) -> bool {
 }
 
 /// Returns whether a checkpoint has the cosignature of a node.
-#[must_use]
 pub fn is_cosigned_by(checkpoint: &[u8], node: &v1::NodeKey) -> bool {
     note::Note::parse(checkpoint).is_some_and(|note| note.is_cosigned_by(node))
 }

@@ -90,7 +90,6 @@ impl Ledger {
     /// Empties the caches of rows and intents. With `always_asks`, no intent is cached afterwards, and
     /// lookups go to the store even if the row must be absent. Tests use it to show that no result
     /// changes.
-    #[doc(hidden)]
     pub fn evict_rows(&mut self, always_asks: bool) {
         self.memory = RowCache::default();
         self.memory.always_asks = always_asks;
@@ -100,7 +99,7 @@ impl Ledger {
     }
 
     /// Starts collecting the keys that new entries carry.
-    pub fn note_keys(&mut self) {
+    pub fn collect_keys(&mut self) {
         self.log.keys = Some(KeyPostings::default());
     }
 
@@ -111,7 +110,7 @@ impl Ledger {
     }
 
     /// Starts collecting the exact facts of new events.
-    pub fn note_facts(&mut self) {
+    pub fn collect_facts(&mut self) {
         self.log.new_facts = Some(Vec::new());
     }
 
@@ -130,79 +129,66 @@ impl Ledger {
     }
 
     /// Returns the name of the log, empty before genesis.
-    #[must_use]
     pub fn origin(&self) -> &str {
         &self.log.origin
     }
 
     /// Returns an opaque counter that increases on every containment change.
-    #[must_use]
     pub fn containment_generation(&self) -> u64 {
         self.generation
     }
 
     /// Returns an opaque counter that increases whenever an outlet or its queue changes.
-    #[must_use]
     pub fn outlet_generation(&self) -> u64 {
         self.outlet_generation
     }
 
     /// Returns an opaque counter that increases whenever an approval request is resolved.
-    #[must_use]
     pub fn approval_generation(&self) -> u64 {
         self.approval_generation
     }
 
     /// Returns the active rules.
-    #[must_use]
     pub fn rules(&self) -> Option<&RuleSet> {
         self.rules.as_ref()
     }
 
     /// Returns the active apply version, 0 before the first entry.
-    #[must_use]
     pub fn apply_version(&self) -> u32 {
         self.log.version
     }
 
     /// Returns the number of entries.
-    #[must_use]
     pub fn tree_size(&self) -> TreeSize {
         self.log.size()
     }
 
     /// Returns the root of the log tree over every entry.
-    #[must_use]
     pub fn log_root(&self) -> Hash {
         self.log.root()
     }
 
     /// Returns the running hash over each entry's writes: equal on every replica of the same size.
-    #[must_use]
     pub fn state_digest(&self) -> Hash {
         self.log.digest()
     }
 
     /// Returns how many entries the newest state commitment covers, 0 before the first.
-    #[must_use]
     pub fn committed(&self) -> TreeSize {
         TreeSize(self.log.committed)
     }
 
     /// Returns whether the log is ending and waits for its last state commitment.
-    #[must_use]
     pub fn is_ending(&self) -> bool {
         self.log.end.is_some() && !self.log.has_ended()
     }
 
     /// Returns how many erasures were granted so far.
-    #[must_use]
     pub fn erasures(&self) -> u64 {
         self.log.erasures
     }
 
     /// Returns the committed time of the newest entry.
-    #[must_use]
     pub fn last_committed(&self) -> UnixNanos {
         self.log.now()
     }

@@ -76,9 +76,6 @@ impl From<ApplyError> for SuccessionError {
 impl Ledger {
     /// Returns how the log ended, once its last entry is published. The successor must begin before
     /// the next apply.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
     pub fn ending(&self, store: &impl Store) -> Result<Option<LogEnd>, StoreFault> {
         let Some(order) = self.planned_order(store)? else {
             return Ok(None);
@@ -119,7 +116,7 @@ impl Ledger {
             _ => None,
         };
 
-        let inheritance = Inheritance::of(store, tally)?;
+        let inheritance = Inheritance::load(store, tally)?;
         let predecessor = v1::Predecessor {
             origin: self.log.origin.clone(),
             log_public_key: listing::genesis(store, size.log())?
@@ -147,7 +144,7 @@ impl Ledger {
         });
 
         self.log.succeed(&end.successor_origin, now);
-        self.sessions = SessionCache::of_log(size.log() + 1);
+        self.sessions = SessionCache::for_log(size.log() + 1);
         self.memory = RowCache::default();
         self.intents = IntentCache::default();
 
@@ -249,7 +246,7 @@ impl Ledger {
             .into());
         }
         self.log
-            .append(writes, EntryDraft::of(Body::Genesis(genesis)));
+            .append(writes, EntryDraft::from_body(Body::Genesis(genesis)));
 
         let collectors = listing::collectors(&writes.store(), "", usize::MAX)?;
         for collector in collectors
@@ -263,8 +260,10 @@ impl Ledger {
                 key::command(&subject, self.log.next()),
                 Vec::new(),
             );
-            self.log
-                .append(writes, EntryDraft::of(Body::InheritedCollector(collector)));
+            self.log.append(
+                writes,
+                EntryDraft::from_body(Body::InheritedCollector(collector)),
+            );
         }
 
         for passkey in passkeys::all(writes)? {
@@ -274,8 +273,10 @@ impl Ledger {
                 key::command(&subject, self.log.next()),
                 Vec::new(),
             );
-            self.log
-                .append(writes, EntryDraft::of(Body::InheritedPasskey(passkey)));
+            self.log.append(
+                writes,
+                EntryDraft::from_body(Body::InheritedPasskey(passkey)),
+            );
         }
 
         self.log.complete(writes, &mut self.sessions);
@@ -287,9 +288,6 @@ impl Ledger {
 /// Makes a log's final state serve queries over all its entries under `checkpoint`, and returns the
 /// map root. A `lost` log has no commitment over its last entries, so it gets one that is in no
 /// entry.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn close_log(
     store: &mut impl WritableStore,
     checkpoint: Vec<u8>,

@@ -133,9 +133,15 @@ pub enum TransportSecurity {
     },
 }
 
+/// Why a configuration is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReadFor {
+    Recovery,
+    Running,
+}
+
 impl Config {
     /// Returns this node's slice of the election timeout.
-    #[must_use]
     pub fn election_slice(&self) -> ElectionSlice {
         let nodes = NonZeroU64::new(self.members.len() as u64).unwrap_or(NonZeroU64::MIN);
         ElectionSlice {
@@ -146,7 +152,6 @@ impl Config {
     }
 
     /// Returns the addresses of the members.
-    #[must_use]
     pub fn address_book(&self) -> AddressBook {
         self.members
             .iter()
@@ -162,22 +167,16 @@ impl Config {
     }
 
     /// Reads the configuration that `source` names.
-    ///
-    /// # Errors
-    /// [`ConfigError`].
     pub fn load(source: &ConfigSource) -> Result<Self, ConfigError> {
-        Self::read(source, false)
+        Self::read(source, ReadFor::Running)
     }
 
     /// As [`Self::load`], for a recovery: that does not need the log key.
-    ///
-    /// # Errors
-    /// [`ConfigError`].
     pub fn load_to_recover(source: &ConfigSource) -> Result<Self, ConfigError> {
-        Self::read(source, true)
+        Self::read(source, ReadFor::Recovery)
     }
 
-    fn read(source: &ConfigSource, is_recovery: bool) -> Result<Self, ConfigError> {
+    fn read(source: &ConfigSource, read_for: ReadFor) -> Result<Self, ConfigError> {
         let text = read_text(&source.config).map_err(|error| ConfigError::File {
             path: source.config.clone(),
             source: error,
@@ -205,7 +204,8 @@ impl Config {
             .unwrap_or_else(|| base.join(&file.data_dir));
         let log_key = match base.join(&file.log_key) {
             path if !path.exists()
-                && (is_recovery || LogKeyFiles::of(&data_dir).has_first_ended()) =>
+                && (read_for == ReadFor::Recovery
+                    || LogKeyFiles::in_directory(&data_dir).has_first_ended()) =>
             {
                 LogKey::Ended
             }
@@ -242,7 +242,7 @@ impl Config {
             security: secured(source, base, file.peer_tls, file.client_tls)?,
             outlets: outlets(source, base, file.outlets)?,
             commitment_interval: commitment_interval(file.commitment_interval_ms)?,
-            witnesses: Witness::of(&file.witnesses, plaintext(source))?,
+            witnesses: Witness::from_entries(&file.witnesses, plaintext(source))?,
             timestamps: file.timestamps.load(base)?,
             snapshot_entries: snapshot_entries(file.snapshot_entries)?,
             raft_timeouts: raft_timeouts(file.raft_heartbeat_ms)?,
@@ -422,7 +422,7 @@ fn signing_key(path: &Path) -> Result<SigningKey, ConfigError> {
 mod tests {
     use super::*;
 
-    fn of(text: &str) -> Result<OutletSettings, ConfigError> {
+    fn outlet_settings(text: &str) -> Result<OutletSettings, ConfigError> {
         let source = ConfigSource {
             config: "node.toml".into(),
             data_dir: None,
@@ -438,7 +438,7 @@ mod tests {
 
     #[test]
     fn outlets_have_defaults_and_relative_paths() {
-        let settings = of("").unwrap();
+        let settings = outlet_settings("").unwrap();
         assert_eq!(
             (settings.keys, settings.issuer, settings.plaintext),
             (None, None, PlaintextPolicy::Refused)
@@ -448,9 +448,10 @@ mod tests {
             (Duration::from_secs(5), Duration::from_secs(10))
         );
         assert_eq!(settings.give_up_after, Duration::from_hours(72));
-        let settings =
-            of("keys = 'outlets'\nissuer = 'https://ledger.example/'\nretry_first_ms = 50")
-                .unwrap();
+        let settings = outlet_settings(
+            "keys = 'outlets'\nissuer = 'https://ledger.example/'\nretry_first_ms = 50",
+        )
+        .unwrap();
         assert_eq!(settings.keys.unwrap(), Path::new("/etc/proofline/outlets"));
         assert_eq!(
             (settings.issuer.as_deref(), settings.retry_first),
@@ -469,7 +470,7 @@ mod tests {
         ] {
             assert!(
                 matches!(
-                    of(&format!("issuer = '{issuer}'")),
+                    outlet_settings(&format!("issuer = '{issuer}'")),
                     Err(ConfigError::Issuer(_))
                 ),
                 "{issuer:?}"
@@ -482,7 +483,7 @@ mod tests {
             "timeout_ms = 18446744073709551",
         ] {
             assert!(
-                matches!(of(time), Err(ConfigError::OutletTime(_))),
+                matches!(outlet_settings(time), Err(ConfigError::OutletTime(_))),
                 "{time}"
             );
         }

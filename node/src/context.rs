@@ -179,7 +179,6 @@ impl NodeContext {
     }
 
     /// Returns whether this node has applied the genesis entry.
-    #[must_use]
     pub fn has_begun(&self) -> bool {
         self.progress.borrow().tree_size > TreeSize(0)
     }

@@ -101,7 +101,6 @@ pub enum Failure {
         /// Its name.
         name: &'static str,
     },
-    /// The published tree is not this node's.
     #[error("this node's tree differs from the published one: {reason}")]
     Diverged {
         /// What was compared.
@@ -126,7 +125,6 @@ pub struct FailureReporter(Arc<FailureSlot>);
 pub struct FailureWatch(Arc<FailureSlot>);
 
 /// Creates both ends of the channel.
-#[must_use]
 pub fn channel() -> (FailureReporter, FailureWatch) {
     let shared = Arc::new(FailureSlot::default());
     (FailureReporter(Arc::clone(&shared)), FailureWatch(shared))

@@ -197,7 +197,7 @@ impl Indexer {
         loop {
             let seen = *self.progress.borrow_and_update();
             self.published.mark_unchanged();
-            if work.taken() != seen.taken {
+            if work.restored_size() != seen.restored_size {
                 self.confirmed.send_replace(ConfirmedCommitment::NOTHING);
                 let Some(reopened) = self.open(&shutdown).await? else {
                     return Ok(());
@@ -215,8 +215,8 @@ impl Indexer {
             let news = async |progress: &mut watch::Receiver<Progress>| {
                 progress
                     .wait_for(|now| {
-                        (now.committed, now.taken, now.is_ending)
-                            != (seen.committed, seen.taken, seen.is_ending)
+                        (now.committed, now.restored_size, now.is_ending)
+                            != (seen.committed, seen.restored_size, seen.is_ending)
                     })
                     .await
                     .map(drop)
@@ -235,10 +235,10 @@ impl Indexer {
             let is_leading = *self.leadership.borrow() == Leadership::Here;
             let Progress {
                 tree_size: size,
-                taken,
+                restored_size,
                 ..
             } = *self.progress.borrow();
-            if taken != work.taken() {
+            if restored_size != work.restored_size() {
                 // A snapshot was installed meanwhile: the next step reopens the index.
                 continue;
             }

@@ -116,7 +116,6 @@ impl VaultError {
 
     /// Returns whether the error affects only one payload (it cannot be decrypted or read), so the
     /// store can continue.
-    #[must_use]
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged { .. } | Self::Corrupt { .. })
     }

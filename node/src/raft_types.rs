@@ -36,14 +36,12 @@ pub type EntryPayload = openraft::EntryPayload<Group, Membership>;
 pub type Entry = openraft::Entry<LeaderId, EntryPayload>;
 
 /// Names the node `node_id` as a leader of `term`.
-#[must_use]
 pub const fn leader_id(term: u64, node_id: u64) -> LeaderId {
     LeaderId { term, node_id }
 }
 
 /// Returns the first entry of a cluster's log. It is the same on every founder, of any release,
 /// whereas the library's `initialize` would name the node that calls it.
-#[must_use]
 pub fn founding_entry(members: BTreeMap<u64, Member>) -> Entry {
     Entry {
         log_id: LogId::new(leader_id(0, 0), 0),

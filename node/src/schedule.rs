@@ -37,7 +37,6 @@ pub struct Trigger(mpsc::Sender<Round>);
 
 impl Schedule {
     /// The first round is due at once. A late round delays the following ones.
-    #[must_use]
     pub fn every(period: Duration) -> Self {
         let mut interval = tokio::time::interval(period);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -45,7 +44,6 @@ impl Schedule {
     }
 
     /// No round is due until the trigger requests one.
-    #[must_use]
     pub fn on_request() -> (Self, Trigger) {
         let (requests, received) = mpsc::channel(1);
         (Self(Source::OnRequest(received)), Trigger(requests))

@@ -93,9 +93,6 @@ pub async fn run(
 
 /// Serves within the process of a test, and publishes only in the rounds of `publishing`. On `stop`
 /// it drops every task, without waiting for clients. On return the databases are closed.
-///
-/// # Errors
-/// As [`run`].
 pub fn run_in_test(
     config: Config,
     runtime: Runtime,
@@ -156,7 +153,7 @@ async fn prepare(
         ));
     }
 
-    let secure = NodeTls::of(&config.security)?;
+    let secure = NodeTls::from_config(&config.security)?;
     let Some(log_keys) = join::log_key(&config, &secure, shutdown).await? else {
         return Ok(None);
     };

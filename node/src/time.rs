@@ -24,7 +24,6 @@ static FILTER: LazyLock<Mutex<StepFilter>> =
     LazyLock::new(|| Mutex::new(StepFilter::following(SystemClocks::read())));
 
 /// Nanoseconds since 1970 by the node's clock.
-#[must_use]
 pub fn unix_ns() -> u64 {
     saturate(filtered_ns()).saturating_add(nanos(clock::skipped()))
 }

@@ -44,7 +44,6 @@ pub(crate) fn listing(messages: &[&DescriptorProto]) -> Result<String, String> {
         code += &format!(
             "#[allow(clippy::all)]
             impl crate::v1::{name} {{
-                #[doc(hidden)]
                 pub fn list_fields(&self, path: &str, fields: &mut crate::fields::Fields) {{ {steps} }}
             }}\n"
         );

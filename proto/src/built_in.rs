@@ -25,7 +25,6 @@ pub const SESSION_MISMATCH: &str = "built-in/session-mismatch";
 pub const SELF_TEST: &str = "built-in/self-test";
 
 /// Returns whether a built-in finding is among `findings`.
-#[must_use]
 pub fn is_among(id: &str, findings: &[Finding]) -> bool {
     findings
         .iter()
@@ -34,25 +33,21 @@ pub fn is_among(id: &str, findings: &[Finding]) -> bool {
 
 impl Decision {
     /// Returns whether the decision has a built-in finding.
-    #[must_use]
     pub fn has_built_in(&self, id: &str) -> bool {
         is_among(id, &self.findings)
     }
 
     /// Returns whether the call may run once the agent's own user has confirmed it.
-    #[must_use]
     pub fn awaits_confirmation(&self) -> bool {
         self.verdict() == Verdict::RequireApproval && self.has_built_in(AWAITS_CONFIRMATION)
     }
 
     /// Returns whether the event contradicts its session, and so says nothing about it.
-    #[must_use]
     pub fn is_mismatch(&self) -> bool {
         self.has_built_in(SESSION_MISMATCH)
     }
 
     /// Returns whether the entry shows that a person confirmed their own call.
-    #[must_use]
     pub fn is_confirmed(&self) -> bool {
         self.has_built_in(CONFIRMED_IN_AGENT) || self.has_built_in(CONFIRMED_WITH_PASSKEY)
     }

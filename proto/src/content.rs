@@ -17,7 +17,6 @@ pub const RESULT: &str = "gen_ai.tool.call.result";
 pub const UNTRUSTED_TARGETS: &str = "untrusted_targets";
 
 /// The `template` of a prompt that no person wrote.
-#[doc(hidden)]
 pub const AUTOMATIC_PROMPT: &str = "automatic";
 
 /// The most owners that one commitment names.
@@ -54,8 +53,7 @@ pub enum ContentKind {
 
 impl ContentKind {
     /// Returns the kind of one of an event's payloads, or `None` for any other payload.
-    #[must_use]
-    pub fn of(event: &Event, commitment: &Commitment) -> Option<Self> {
+    pub fn from_event(event: &Event, commitment: &Commitment) -> Option<Self> {
         match (event.body.as_ref()?, commitment.name.as_str()) {
             (Body::IntentDeclared(_), PROMPT) => Some(Self::Prompt),
             (Body::ActionIntent(_), ARGUMENTS) => Some(Self::Arguments),
@@ -65,7 +63,6 @@ impl ContentKind {
     }
 
     /// Returns the name of the payload.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Prompt => PROMPT,
@@ -99,7 +96,6 @@ impl DropReason {
     ];
 
     /// Returns the name that entries and metrics use.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::QueueFull => "queue_full",
@@ -125,8 +121,7 @@ pub struct DroppedPayload {
 
 impl DroppedPayload {
     /// Reads the mark of a commitment.
-    #[must_use]
-    pub fn of(commitment: &Commitment) -> Option<Self> {
+    pub fn from_commitment(commitment: &Commitment) -> Option<Self> {
         let (reason, bytes) = commitment
             .location
             .strip_prefix(DROPPED)
@@ -142,7 +137,7 @@ impl DroppedPayload {
 
     /// Marks a commitment as dropped. An earlier mark stays.
     pub fn mark(commitment: &mut Commitment, reason: DropReason) {
-        if Self::of(commitment).is_none() {
+        if Self::from_commitment(commitment).is_none() {
             commitment.location = format!(
                 "{DROPPED}{}:{}",
                 reason.name(),
@@ -153,19 +148,17 @@ impl DroppedPayload {
 }
 
 /// Returns the size of the content that a commitment is to, whether or not it was dropped.
-#[must_use]
 pub fn content_bytes(commitment: &Commitment) -> u64 {
-    DroppedPayload::of(commitment).map_or(commitment.size_bytes, |dropped| dropped.bytes)
+    DroppedPayload::from_commitment(commitment)
+        .map_or(commitment.size_bytes, |dropped| dropped.bytes)
 }
 
 /// Returns the mark that ends content which was cut.
-#[must_use]
 pub fn cut_mark(original_bytes: u64) -> String {
     format!("{CUT_MARK}{original_bytes} bytes]")
 }
 
 /// Returns the original size of content that ends with a [`cut_mark`].
-#[must_use]
 pub fn cut_from(content: &[u8]) -> Option<u64> {
     let rest = content.strip_suffix(b" bytes]")?;
     let (head, digits) = rest.split_at(
@@ -184,7 +177,6 @@ pub fn cut_from(content: &[u8]) -> Option<u64> {
 /// Builds the `key_ref` that names the owners of a payload: subjects of the initiator's issuer,
 /// whose erasure also erases the payload. Apply version 3 honors it; under earlier versions only
 /// the initiator's erasure does.
-#[must_use]
 pub fn owners_ref<'a>(owners: impl IntoIterator<Item = &'a str>) -> String {
     let owners: Vec<_> = owners
         .into_iter()
@@ -237,7 +229,10 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(
-            (DroppedPayload::of(&commitment), content_bytes(&commitment)),
+            (
+                DroppedPayload::from_commitment(&commitment),
+                content_bytes(&commitment)
+            ),
             (None, 1_234)
         );
         DroppedPayload::mark(&mut commitment, DropReason::QueueFull);

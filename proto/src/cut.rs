@@ -4,7 +4,6 @@
 pub const SYSTEM: &str = "[cut]";
 
 /// Returns whether a URI is that of a placeholder: `[cut: N more]`.
-#[must_use]
 pub fn is_placeholder(uri: &str) -> bool {
     uri.starts_with("[cut: ") && uri.ends_with(" more]")
 }

@@ -2,7 +2,6 @@
 
 use crate::v1;
 
-#[doc(hidden)]
 impl v1::Event {
     /// Returns the id of the session, which is empty without one.
     pub fn session_id(&self) -> &str {

@@ -15,11 +15,9 @@ macro_rules! features {
 
         impl Feature {
             /// The newest apply version, which this release reads.
-            #[doc(hidden)]
             pub const NEWEST_VERSION: u32 = *[$($version),*].last().expect("there is a version");
 
             /// Returns the first apply version that has the feature.
-            #[must_use]
             pub const fn version(self) -> u32 {
                 match self {
                     $($(Self::$name => $version,)*)*
@@ -229,7 +227,6 @@ features! {
 
 impl Feature {
     /// Returns whether a log under this apply version has the feature.
-    #[must_use]
     pub const fn is_in(self, apply_version: u32) -> bool {
         apply_version >= self.version()
     }

@@ -12,15 +12,13 @@ pub struct Fields(pub Vec<(String, Vec<String>)>);
 
 impl Fields {
     /// Lists the fields of a command. Bytes are in hexadecimal, and an enum's value in lower case.
-    #[must_use]
-    pub fn of(action: &Action) -> Self {
+    pub fn from_action(action: &Action) -> Self {
         let mut fields = Self::default();
         action.list_fields(&mut fields);
         fields
     }
 
     /// Returns the values of a field; none if it has its default.
-    #[must_use]
     pub fn get(&self, path: &str) -> &[String] {
         self.0
             .iter()
@@ -62,7 +60,7 @@ mod tests {
             roles: vec![v1::OperatorRole::Registrar.into(), 99],
             subject: String::new(),
         };
-        let fields = Fields::of(&Action::RegisterOperator(v1::RegisterOperator {
+        let fields = Fields::from_action(&Action::RegisterOperator(v1::RegisterOperator {
             operator: Some(operator),
         }));
 

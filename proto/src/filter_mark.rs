@@ -7,13 +7,11 @@ const FIELD: u32 = 18;
 
 impl v1::FilterMark {
     /// Returns whether an encoded event has a mark.
-    #[must_use]
     pub fn is_on(event: &[u8]) -> bool {
         wire::field(event, FIELD.into()).is_some()
     }
 
     /// Returns an encoded event that has no mark with this one.
-    #[must_use]
     pub fn added_to(&self, event: &[u8]) -> Vec<u8> {
         wire::with_field(event, FIELD, self)
     }

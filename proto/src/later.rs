@@ -7,14 +7,12 @@
 use crate::wire::{DEPTH_MAX, Field, FieldKind, KnownFields, fields_of};
 
 /// Returns whether the encoding of the named message has a field that this release does not know.
-#[must_use]
 pub fn has_unknown_field(message: &str, bytes: &[u8]) -> bool {
     fields_of(message).is_some_and(|known| has_unknown(known, bytes, 0))
 }
 
 /// Returns whether `bytes` are the encoding `canonical` of the named message, apart from unknown
 /// fields.
-#[must_use]
 pub fn only_adds_fields(message: &str, bytes: &[u8], canonical: &[u8]) -> bool {
     fields_of(message).is_some_and(|known| only_adds(known, bytes, canonical).is_some())
 }

@@ -4,9 +4,7 @@
 //! This crate holds no decision logic. `docs/reference/formats.md` specifies what the messages mean
 //! and which bytes are hashed and signed. The types are generated from this crate's `.proto` files.
 
-#[doc(hidden)]
 pub mod built_in;
-#[doc(hidden)]
 pub mod canonical;
 pub mod content;
 pub mod cut;
@@ -14,23 +12,17 @@ mod event;
 pub mod feature;
 pub mod fields;
 mod filter_mark;
-#[doc(hidden)]
 pub mod later;
 pub mod logs;
-#[doc(hidden)]
 pub mod nested;
 mod operator_decision;
 pub mod outline;
 mod passkey;
 mod reason;
-#[doc(hidden)]
 pub mod relayed;
-#[doc(hidden)]
 pub mod risk;
-#[doc(hidden)]
 pub mod test_limits;
 mod token;
-#[doc(hidden)]
 pub mod units;
 pub mod wire;
 
@@ -65,7 +57,6 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 
 impl v1::ValueOrigin {
     /// Returns whether a value of this origin may choose a target. An unknown origin may not.
-    #[must_use]
     pub const fn is_trusted(self) -> bool {
         match self {
             Self::Prompt | Self::TrustedResult | Self::ResultField | Self::UsedBefore => true,
@@ -79,7 +70,6 @@ pub const UNKNOWN_RECORDS: &str = "unreadable:records";
 
 impl v1::ActionOutcome {
     /// Returns whether the call succeeded, and its tool map could not count the records.
-    #[must_use]
     pub fn has_unknown_records(&self) -> bool {
         let mut resources = self.accesses.iter().filter_map(|it| it.resource.as_ref());
         self.status() == v1::OutcomeStatus::Succeeded
@@ -90,7 +80,6 @@ impl v1::ActionOutcome {
 impl v1::Rejection {
     /// Returns whether the log lacks the rejected event. It has the first event with a duplicate's
     /// id, and a call that was described from a stale memory or by stale maps is proposed again.
-    #[must_use]
     pub fn is_gap(&self) -> bool {
         !matches!(
             self.reason(),
@@ -104,7 +93,6 @@ impl v1::Rejection {
 impl v1::Principal {
     /// Returns the name by which queries and containments know a person: the issuer, a space and
     /// the subject, or the subject alone.
-    #[must_use]
     pub fn key(&self) -> String {
         if self.issuer.is_empty() {
             self.subject.clone()

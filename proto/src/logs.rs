@@ -21,31 +21,26 @@ const MARK: &str = "/log-";
 const KEY_BYTES: usize = 4;
 
 /// Returns the number of the log that an index or a size belongs to.
-#[must_use]
 pub fn log_of(index: u64) -> u32 {
     u32::try_from(index / SPAN).unwrap_or(u32::MAX)
 }
 
 /// Converts an index or a size to an offset within its own log.
-#[must_use]
 pub const fn within(index: u64) -> u64 {
     index % SPAN
 }
 
 /// Returns the index of a log's genesis.
-#[must_use]
 pub const fn first(log: u32) -> u64 {
     (log as u64).saturating_mul(SPAN)
 }
 
 /// Returns the index of the genesis of the log that an index or a size belongs to.
-#[must_use]
 pub const fn start(index: u64) -> u64 {
     index - within(index)
 }
 
 /// Splits an origin into the origin of the ledger's first log, and the number of the log.
-#[must_use]
 pub fn split(origin: &str) -> (&str, u32) {
     let successor = || {
         let (ledger, rest) = origin.rsplit_once(MARK)?;
@@ -64,21 +59,18 @@ pub fn split(origin: &str) -> (&str, u32) {
 }
 
 /// Returns the number of the log with this origin.
-#[must_use]
 pub fn number(origin: &str) -> u32 {
     split(origin).1
 }
 
 /// Converts the entry count of a checkpoint with this origin to a size; `None` if the count exceeds
 /// what a log can hold.
-#[must_use]
 pub fn size(origin: &str, entries: u64) -> Option<u64> {
     (entries < SPAN).then(|| first(number(origin)) + entries)
 }
 
 /// Returns the origin of the log that follows `origin` with a new key, such as
 /// `example.com/ledger/log-1-9f3a61c0`.
-#[must_use]
 pub fn successor(origin: &str, log_public_key: &[u8]) -> String {
     let (ledger, number) = split(origin);
     let key = log_public_key
@@ -90,7 +82,6 @@ pub fn successor(origin: &str, log_public_key: &[u8]) -> String {
 impl crate::v1::Predecessor {
     /// Returns the `EndLog` command that the registrars signed; `None` if the order is another
     /// command. Checks no signature.
-    #[must_use]
     pub fn end_log(&self) -> Option<crate::v1::EndLog> {
         let command: crate::v1::Command =
             prost::Message::decode(&self.order.as_ref()?.command[..]).ok()?;
@@ -101,7 +92,6 @@ impl crate::v1::Predecessor {
     }
 
     /// Returns the loss that ended the log; `None` if it ended as planned.
-    #[must_use]
     pub fn loss(&self) -> Option<crate::v1::Loss> {
         self.end_log()?.loss.map(|loss| *loss)
     }
@@ -110,7 +100,7 @@ impl crate::v1::Predecessor {
 impl crate::v1::MisdatedStretch {
     /// Returns what all repairs of a ledger's time say about one of its logs; `None` if every entry
     /// of it is dated rightly.
-    pub fn of_log(log: u32, repairs: impl IntoIterator<Item = Self>) -> Option<Self> {
+    pub fn for_log(log: u32, repairs: impl IntoIterator<Item = Self>) -> Option<Self> {
         let later = repairs.into_iter().filter(|repair| repair.log >= log);
         later.reduce(|one, other| Self {
             log: one.log.min(other.log),
@@ -120,7 +110,6 @@ impl crate::v1::MisdatedStretch {
     }
 
     /// Returns the latest true time of an entry with this commit time.
-    #[must_use]
     pub fn latest(&self, committed_unix_ns: u64) -> u64 {
         if committed_unix_ns > self.after_unix_ns {
             self.until_unix_ns
@@ -131,7 +120,6 @@ impl crate::v1::MisdatedStretch {
 
     /// Returns the commit times to ask for, so that the result has every entry that may be of a
     /// period. 0 is no bound.
-    #[must_use]
     pub fn widen(&self, from_unix_ns: u64, to_unix_ns: u64) -> (u64, u64) {
         let from = if from_unix_ns > self.until_unix_ns {
             u64::MAX
@@ -151,7 +139,6 @@ impl crate::v1::MisdatedStretch {
 
 impl crate::v1::LineageQuestion {
     /// Returns the query for a log that may have a misdated stretch.
-    #[must_use]
     pub fn widened(mut self, misdated: Option<crate::v1::MisdatedStretch>) -> Self {
         if let Some(misdated) = misdated {
             (self.from_unix_ns, self.to_unix_ns) =
@@ -163,7 +150,6 @@ impl crate::v1::LineageQuestion {
 
 impl crate::v1::TenantQuery {
     /// Returns the query for a log that may have a misdated stretch.
-    #[must_use]
     pub fn widened(mut self, misdated: Option<crate::v1::MisdatedStretch>) -> Self {
         if let Some(misdated) = misdated {
             (self.from_unix_ns, self.to_unix_ns) =
@@ -175,7 +161,6 @@ impl crate::v1::TenantQuery {
 
 impl crate::v1::Loss {
     /// Returns the indexes of the entries that are known to be lost.
-    #[must_use]
     pub fn lost(&self) -> std::ops::Range<u64> {
         self.size
             ..note_size(&self.known_checkpoint)
@@ -186,7 +171,6 @@ impl crate::v1::Loss {
 
 impl crate::v1::BackupHead {
     /// Returns the genesis of the log, which is the first of the registrations.
-    #[must_use]
     pub fn genesis(&self) -> Option<crate::v1::Genesis> {
         use prost::Message as _;
 
@@ -200,11 +184,10 @@ impl crate::v1::BackupHead {
     }
 
     /// Returns every node that the log registered, including retired ones.
-    #[must_use]
     pub fn nodes(&self) -> Vec<crate::v1::NodeKey> {
         use crate::v1::{EntryCore, command::Action, entry_core::Body};
 
-        let nodes_in = |entry: &[u8]| match EntryCore::of_entry(entry).ok()?.body? {
+        let nodes_in = |entry: &[u8]| match EntryCore::from_entry(entry).ok()?.body? {
             Body::Genesis(genesis) => Some(genesis.nodes),
             Body::Command(signed) => match signed.decode_action().ok()? {
                 Action::RegisterNode(it) => Some(vec![it.node?]),
@@ -221,13 +204,11 @@ impl crate::v1::BackupHead {
 }
 
 /// Returns the path of a log's `BackupHead` in a backup.
-#[must_use]
 pub fn backup_head(log: u32) -> String {
     format!("signatures/{log}/head")
 }
 
 /// Returns the backup path of the `SignaturesPage` that begins at an index.
-#[must_use]
 pub fn backup_page(index: u64) -> String {
     format!(
         "signatures/{}/{}/{:06}",
@@ -238,7 +219,6 @@ pub fn backup_page(index: u64) -> String {
 }
 
 /// Reads the size from the first two lines of a checkpoint. Checks nothing else.
-#[must_use]
 pub fn note_size(note: &[u8]) -> Option<u64> {
     let mut lines = note.split(|byte| *byte == b'\n').map(std::str::from_utf8);
     size(lines.next()?.ok()?, lines.next()?.ok()?.parse().ok()?)

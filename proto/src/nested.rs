@@ -25,7 +25,6 @@ impl fmt::Display for ActionError {
 
 impl Error for ActionError {}
 
-#[doc(hidden)]
 impl v1::SignedCommand {
     pub fn decode_action(&self) -> Result<Action, ActionError> {
         let command = v1::Command::decode(&self.command[..]).map_err(ActionError::Malformed)?;
@@ -33,24 +32,21 @@ impl v1::SignedCommand {
     }
 }
 
-#[doc(hidden)]
 impl v1::RecordedEvent {
     pub fn decode_event(&self) -> Result<v1::Event, DecodeError> {
         v1::Event::decode(&self.event[..])
     }
 }
 
-#[doc(hidden)]
 impl v1::EntryCore {
     /// Decodes the core of a whole entry.
-    pub fn of_entry(entry: impl Buf) -> Result<Self, DecodeError> {
+    pub fn from_entry(entry: impl Buf) -> Result<Self, DecodeError> {
         Self::decode(v1::Entry::decode(entry)?.core)
     }
 }
 
 impl Action {
     /// Returns whether it is an erasure that the ledger carries out when its last hold ends.
-    #[must_use]
     pub fn is_standing_erasure(&self) -> bool {
         match self {
             Self::EraseSubject(order) => order.standing,

@@ -7,8 +7,7 @@ use crate::v1::{self, command::Action, entry_core::Body};
 impl v1::OperatorDecision {
     /// Returns `None` unless the entry is a command. Only decisions on approvals, containments and
     /// agents get their reason.
-    #[must_use]
-    pub fn of(index: u64, committed_unix_ns: u64, body: &Body) -> Option<Self> {
+    pub fn new(index: u64, committed_unix_ns: u64, body: &Body) -> Option<Self> {
         let Body::Command(signed) = body else {
             return None;
         };

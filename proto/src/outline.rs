@@ -44,7 +44,6 @@ impl ActionIntent {
     }
 
     /// Tells an approver if the call pushes commits that the approval does not bind.
-    #[must_use]
     pub fn unknown_commits_notice(&self) -> Option<&'static str> {
         let has = |step: &OutlineStep, word: &str| step.words.iter().any(|it| it == word);
         let sends = |step: &OutlineStep| {
@@ -95,7 +94,6 @@ impl fmt::Display for Outline {
 impl ActionIntent {
     /// Names a call: by the commands of its outline, or else by its tool and what the outline adds.
     /// Empty if it has neither.
-    #[must_use]
     pub fn title(&self) -> String {
         let outline = self
             .outline

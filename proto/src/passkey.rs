@@ -5,7 +5,6 @@ use crate::v1;
 impl v1::CommandSignature {
     /// Returns the assertion, if this claims to be a passkey's signature. Beside an Ed25519 key, an
     /// assertion means nothing.
-    #[must_use]
     pub fn assertion(&self) -> Option<&v1::PasskeyAssertion> {
         self.passkey.as_ref().filter(|_| self.public_key.is_empty())
     }
@@ -14,7 +13,6 @@ impl v1::CommandSignature {
 impl v1::SignedCommand {
     /// Returns whether the command has a signature, and the ledger will judge every signature as a
     /// passkey's. It verifies none.
-    #[must_use]
     pub fn is_signed_by_passkeys_only(&self) -> bool {
         !self.signatures.is_empty()
             && self

@@ -16,7 +16,6 @@ macro_rules! reasons {
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
             /// Parses the reason code of a `google.rpc.ErrorInfo`.
-            #[must_use]
             pub fn parse(code: &str) -> Self {
                 match code {
                     $($code => Self::$name,)*
@@ -25,7 +24,6 @@ macro_rules! reasons {
             }
 
             /// Returns the reason code used on the wire.
-            #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$name => $code,)*

@@ -8,19 +8,15 @@ pub const LOST_DIRECTORY: &str = "proofline-relay/lost-directory";
 
 /// The `Correlation::protocol` of a report that repeats a running shell call, to get a token with the
 /// reading scopes.
-#[doc(hidden)]
 pub const SHELL_READ: &str = "proofline-relay/shell-read";
 /// The same for a token that also has the writing scopes.
-#[doc(hidden)]
 pub const SHELL_WRITE: &str = "proofline-relay/shell-write";
 
 /// The `Correlation::protocol_version` of an event whose agent has its workload, instance and
 /// deployment from verified tokens. No release up to 0.5.0 writes it, or lets a caller write it.
-#[doc(hidden)]
 pub const VERIFIED_AGENT: &str = "verified-agent/1";
 
 /// Returns whether an event requests a token for a running shell call.
-#[doc(hidden)]
 pub fn requests_shell_token(event: &v1::Event) -> bool {
     let protocol = event.correlation.as_ref().map(|it| it.protocol.as_str());
     event.token_request.is_some() && matches!(protocol, Some(SHELL_READ | SHELL_WRITE))

@@ -15,7 +15,6 @@ pub const ROUTINE_STEP: &str = "routine-step";
 const SEPARATOR: &str = " @ ";
 
 /// Returns whether a tag only serves to name a call's risks.
-#[must_use]
 pub fn is_naming_tag(tag: &str) -> bool {
     tag.starts_with(TAG_PREFIX) || tag == ROUTINE_STEP
 }
@@ -31,7 +30,6 @@ pub struct Risk {
 
 impl Risk {
     /// Returns `None` for any other tag.
-    #[must_use]
     pub fn from_tag(tag: &str) -> Option<Self> {
         let text = tag.strip_prefix(TAG_PREFIX)?;
         let parts = text.split_once(SEPARATOR);
@@ -42,7 +40,6 @@ impl Risk {
     }
 
     /// Returns its tag.
-    #[must_use]
     pub fn to_tag(&self) -> String {
         match &self.repository {
             Some(repository) => format!("{TAG_PREFIX}{}{SEPARATOR}{repository}", self.name),

@@ -4,7 +4,6 @@ use crate::v1::{Decision, TokenGrant, TokenRefusal};
 
 impl TokenGrant {
     /// Returns whether the call gets a token. An unknown refusal is one too.
-    #[must_use]
     pub fn is_granted(&self) -> bool {
         self.refusal == 0 && !self.token_id.is_empty()
     }
@@ -12,7 +11,6 @@ impl TokenGrant {
 
 impl Decision {
     /// Returns the access token that the decision grants.
-    #[must_use]
     pub fn granted_token(&self) -> Option<&TokenGrant> {
         self.token.as_deref().filter(|token| token.is_granted())
     }
@@ -20,7 +18,6 @@ impl Decision {
 
 impl TokenRefusal {
     /// Says why an allowed call gets no token.
-    #[must_use]
     pub const fn in_words(self) -> &'static str {
         match self {
             Self::Unspecified => "the ledger has granted none",

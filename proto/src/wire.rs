@@ -16,7 +16,6 @@ pub(crate) const DEPTH_MAX: u32 = 100;
 static MESSAGES: &[(&str, KnownFields)] = include!(concat!(env!("OUT_DIR"), "/schema.rs"));
 
 /// Returns the exact content of a message's first field with this number.
-#[must_use]
 pub fn field(mut bytes: &[u8], number: u64) -> Option<&[u8]> {
     std::iter::from_fn(|| Field::take(&mut bytes))
         .find(|field| field.number() == number)
@@ -24,7 +23,6 @@ pub fn field(mut bytes: &[u8], number: u64) -> Option<&[u8]> {
 }
 
 /// Returns a message with one more field, where the canonical encoding has it. All other bytes stay.
-#[must_use]
 pub fn with_field(bytes: &[u8], number: u32, value: &impl Message) -> Vec<u8> {
     let mut later = bytes;
     let mut rest = bytes;

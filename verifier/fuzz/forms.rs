@@ -53,7 +53,7 @@ pub(crate) fn files(bytes: &[u8]) {
     };
     let _ = verify(bytes, &policy, None).to_string();
     if let Ok(entry) = LogEntry::parse(bytes) {
-        let _ = EntryKeys::of(&entry);
+        let _ = EntryKeys::from_entry(&entry);
     }
 }
 

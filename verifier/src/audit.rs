@@ -95,7 +95,6 @@ pub struct Audit {
 
 impl Audit {
     /// Says what the file is about, as in "Audit pack of tenant acme, 2026-Q4".
-    #[must_use]
     pub fn title(&self) -> String {
         let subject = if self.scope.pack {
             "Audit pack".to_owned()
@@ -111,7 +110,6 @@ impl Audit {
     }
 
     /// Describes the bounds of the period. One without an end stops where the evidence does.
-    #[must_use]
     pub fn period(&self) -> String {
         let bounds = period::bounds(&self.query);
         if self.has_end() {
@@ -122,37 +120,31 @@ impl Audit {
     }
 
     /// Returns what the file is about.
-    #[must_use]
     pub fn scope(&self) -> &v1::AuditScope {
         &self.scope
     }
 
     /// Returns the part of the period in each log of the file.
-    #[must_use]
     pub fn segments(&self) -> &[LogSegment] {
         &self.proof.segments
     }
 
     /// Returns the state commitment of the newest log, and the size that it covers.
-    #[must_use]
     pub fn commitment(&self) -> Option<(EntryIndex, TreeSize)> {
         self.proof.commitment
     }
 
     /// Returns the number of pages in the file.
-    #[must_use]
     pub fn pages(&self) -> u64 {
         self.proof.pages
     }
 
     /// Returns the number of entries that are evidence, apart from those that only support a proof.
-    #[must_use]
     pub fn evidence_entries(&self) -> u64 {
         self.evidence.len() as u64
     }
 
     /// Returns the number of calls that the sample is drawn from.
-    #[must_use]
     pub fn population(&self) -> u64 {
         self.population
     }
@@ -163,7 +155,6 @@ impl Audit {
 
     /// Returns the entries whose content belongs in the file: the chains of a pack's sample, or the
     /// evidence for a control.
-    #[must_use]
     pub fn entries_with_content(&self) -> &[EntryIndex] {
         if self.scope.pack {
             &self.with_content
@@ -173,7 +164,6 @@ impl Audit {
     }
 
     /// Returns whether the tables have nothing, apart from gaps that no entry reports.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         let topics = self.topics.iter().filter(|topic| **topic != Topic::Gaps);
         self.evidence.is_empty()
@@ -198,7 +188,6 @@ impl Audit {
     }
 
     /// Returns the activations in the file that hold exceptions of other tenants.
-    #[must_use]
     pub fn foreign_exceptions(&self) -> Vec<u64> {
         self.rules.with_exceptions_of_others(&self.query.tenant_id)
     }
@@ -240,7 +229,7 @@ impl Audit {
     /// Returns how the layout counts what an event reports.
     fn quantities(&self) -> fn(&v1::event::Body) -> Quantities {
         if self.has(Difference::OnlyPaymentsCount) {
-            Quantities::of
+            Quantities::from_body
         } else {
             released::stated_quantities
         }

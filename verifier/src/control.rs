@@ -42,7 +42,6 @@ pub fn shipped_rules() -> impl Iterator<Item = (&'static str, Vec<&'static str>)
 }
 
 /// Returns the description of one of the ledger's built-in findings; `None` for any other id.
-#[must_use]
 pub fn built_in_description(id: &str) -> Option<&'static str> {
     rule_description(id).filter(|_| id.starts_with(BUILT_IN))
 }
@@ -51,7 +50,6 @@ pub fn built_in_description(id: &str) -> Option<&'static str> {
 ///
 /// A tenant's own rule may have the id of a shipped one. So describe a finding by the rules that
 /// were activated, and by [`built_in_description`].
-#[must_use]
 pub fn rule_description(rule_id: &str) -> Option<&'static str> {
     DESCRIPTIONS
         .lines()
@@ -126,7 +124,7 @@ impl Topic {
     ];
 
     /// Returns the topics of an audit pack, which counts the events instead of holding each.
-    pub(crate) fn of_pack() -> impl Iterator<Item = Self> {
+    pub(crate) fn in_pack() -> impl Iterator<Item = Self> {
         let all = Self::ALL.into_iter().map(|(_, topic)| topic);
         all.filter(|topic| *topic != Self::Events)
     }
@@ -177,7 +175,7 @@ pub fn pack_scope(
         .map(|control| control.id.to_owned())
         .collect();
     v1::AuditScope {
-        query: Some(query_for(period, &Vec::from_iter(Topic::of_pack()))),
+        query: Some(query_for(period, &Vec::from_iter(Topic::in_pack()))),
         controls,
         pack: true,
         sample,
@@ -186,7 +184,6 @@ pub fn pack_scope(
 }
 
 /// Returns the scope of the evidence for one control. `period` gives the tenant and the bounds.
-#[must_use]
 pub fn control_scope(period: v1::TenantQuery, control: &Control) -> v1::AuditScope {
     // A later report's denial changes what a call counts as.
     let mut topics = control.topics();
@@ -233,14 +230,12 @@ pub(crate) fn query_for(period: v1::TenantQuery, topics: &[Topic]) -> v1::Tenant
 
 impl Control {
     /// Finds a control by its id, ignoring case.
-    #[must_use]
     pub fn find(id: &str) -> Option<Self> {
         let mut controls = CONTROLS.iter();
         controls.find(|it| it.id.eq_ignore_ascii_case(id)).cloned()
     }
 
     /// Returns the id of its framework.
-    #[must_use]
     pub fn framework(&self) -> &'static str {
         self.column(5)
     }
@@ -270,7 +265,6 @@ impl Control {
 
     /// Returns whether an entry is evidence for the control, as far as the entry and the shipped
     /// rules say.
-    #[must_use]
     pub fn takes_entry(&self, entry: &LogEntry) -> bool {
         let mut findings = entry
             .decision
@@ -295,7 +289,6 @@ impl Control {
 
     /// Returns whether a rule's findings are evidence for the control. Rules that are not shipped
     /// have no codes here.
-    #[must_use]
     pub fn takes_rule(&self, rule_id: &str) -> bool {
         self.takes(&[rule_id])
             || shipped_rules().any(|(id, codes)| id == rule_id && self.takes(&codes))
@@ -309,7 +302,6 @@ impl Control {
 
     /// Returns whether the findings of a rule with these codes are evidence for the control. A
     /// rule's id counts as one of its codes.
-    #[must_use]
     pub fn takes(&self, codes: &[&str]) -> bool {
         match &self.rules {
             ControlRules::EveryEntry => false,

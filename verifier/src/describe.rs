@@ -15,11 +15,10 @@ use crate::model::{Currency, SECOND_NS, call};
 pub use crate::model::{Quantities, QuantityTally, Totals, grouped};
 
 /// Describes an entry's action, its target and any amount of money.
-#[must_use]
 pub fn entry(entry: &LogEntry) -> String {
     if let Some(body) = entry.event.as_ref().and_then(|event| event.body.as_ref()) {
         let token = token(entry).map(|token| format!("; {token}"));
-        return of_event(body) + &token.unwrap_or_default();
+        return event_text(body) + &token.unwrap_or_default();
     }
     match &entry.body {
         Body::Containment(change) => containment(change),
@@ -34,10 +33,9 @@ pub fn entry(entry: &LogEntry) -> String {
 
 /// Describes an event in one short phrase: its action, its first resource, and any amount of money
 /// and number of records.
-#[must_use]
 pub fn event_summary(body: &EventBody) -> String {
     let kind_and_detail = || format!("{} {}", event_kind(body), event_detail(body));
-    let records = Quantities::of(body)
+    let records = Quantities::from_body(body)
         .records_phrase()
         .map(|records| format!(", {records}"))
         .unwrap_or_default();
@@ -70,7 +68,6 @@ pub fn event_summary(body: &EventBody) -> String {
 }
 
 /// Returns the most telling field of an event, to show next to its kind.
-#[must_use]
 pub fn event_detail(body: &EventBody) -> String {
     let resource = |field: &Option<v1::Resource>| {
         field
@@ -133,7 +130,6 @@ pub fn event_detail(body: &EventBody) -> String {
 
 /// Describes the access token that a call was granted, or why it got none. Returns `None` if it
 /// requested none, or was not allowed.
-#[must_use]
 pub fn token(entry: &LogEntry) -> Option<String> {
     let refusal = entry.decision.as_ref()?.token.as_ref()?.refusal();
     let Some((grant, request)) = call::token(entry) else {
@@ -150,7 +146,6 @@ pub fn token(entry: &LogEntry) -> Option<String> {
 }
 
 /// Names the type of an entry.
-#[must_use]
 pub fn entry_kind(body: &Body) -> &'static str {
     match body {
         Body::Event(_) => "event",
@@ -173,7 +168,6 @@ pub fn entry_kind(body: &Body) -> &'static str {
 }
 
 /// Names the type of an event.
-#[must_use]
 pub fn event_kind(body: &EventBody) -> &'static str {
     match body {
         EventBody::RunStarted(_) => "run started",
@@ -204,7 +198,6 @@ pub fn event_kind(body: &EventBody) -> &'static str {
 }
 
 /// Names a verdict in capitals.
-#[must_use]
 pub fn verdict_label(verdict: v1::Verdict) -> &'static str {
     match verdict {
         v1::Verdict::Unspecified => "-",
@@ -247,7 +240,7 @@ fn joined<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
         .join(" ")
 }
 
-fn of_event(body: &EventBody) -> String {
+fn event_text(body: &EventBody) -> String {
     let kind = event_kind(body);
     match body {
         EventBody::ActionIntent(event) => {
@@ -313,7 +306,6 @@ fn uris<'a>(resources: impl IntoIterator<Item = &'a v1::Resource>) -> String {
 
 /// Formats an amount of money in its currency, or in minor units if `currency` names none. Returns
 /// `None` for no money.
-#[must_use]
 pub fn money(minor: u64, currency: &str) -> Option<String> {
     match Currency::parse(currency) {
         _ if minor == 0 => None,
@@ -328,7 +320,6 @@ fn amount(minor: u64, currency: &str) -> String {
 
 /// Formats nanoseconds with their two largest units, as in "3 h 20 min". Audit tables use it, so it
 /// changes only with their layout.
-#[must_use]
 pub fn duration(nanoseconds: u64) -> String {
     let seconds = nanoseconds / SECOND_NS;
     match (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60) {
@@ -368,7 +359,7 @@ fn containment(containment: &v1::Containment) -> String {
 
 fn command(signed: &v1::SignedCommand, entry: &LogEntry) -> String {
     let action = signed.decode_action().ok();
-    let keys = EntryKeys::of(entry).carried;
+    let keys = EntryKeys::from_entry(entry).carried;
     let about: Vec<_> = keys.iter().map(|key| key.value.as_str()).collect();
     let signers: Vec<_> = signed
         .signatures
@@ -407,7 +398,7 @@ fn command(signed: &v1::SignedCommand, entry: &LogEntry) -> String {
         &signers.join(", "),
         how,
     ]);
-    match v1::OperatorDecision::of(entry.index.0, entry.committed_unix_ns, &entry.body) {
+    match v1::OperatorDecision::new(entry.index.0, entry.committed_unix_ns, &entry.body) {
         Some(decision) if !decision.reason.is_empty() => {
             format!("{signed_by}: {}", decision.reason)
         }
@@ -462,7 +453,6 @@ fn lost_batches(report: &v1::LossReport) -> String {
 }
 
 /// Describes a collector's report that events are lost, as the claim that it is.
-#[must_use]
 pub fn reported_loss(report: &v1::RecordedLossReport) -> String {
     let v1::RecordedLossReport {
         log,

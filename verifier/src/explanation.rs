@@ -31,7 +31,6 @@ pub enum LinkName {
 
 impl LinkName {
     /// Returns the display name.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Intent => "intent",
@@ -44,7 +43,6 @@ impl LinkName {
     }
 
     /// Returns the message to show when the link is absent.
-    #[must_use]
     pub const fn absence(self) -> &'static str {
         match self {
             Self::Intent => "no prompt or plan was declared before it",
@@ -94,11 +92,8 @@ impl Explanation {
 pub struct NotAnAction(pub EntryIndex);
 
 /// Explains the action that the entry at `at` describes, from all entries of its session.
-///
-/// # Errors
-/// [`NotAnAction`].
 pub fn explain(entries: &[LogEntry], at: EntryIndex) -> Result<Explanation, NotAnAction> {
-    let events: Vec<EventEntry<'_>> = entries.iter().filter_map(EventEntry::of).collect();
+    let events: Vec<EventEntry<'_>> = entries.iter().filter_map(EventEntry::from_entry).collect();
     let selected = events
         .iter()
         .copied()
@@ -177,7 +172,7 @@ struct EventEntry<'a> {
 }
 
 impl<'a> EventEntry<'a> {
-    fn of(entry: &'a LogEntry) -> Option<Self> {
+    fn from_entry(entry: &'a LogEntry) -> Option<Self> {
         let event = entry.event.as_ref()?;
         Some(Self {
             entry,

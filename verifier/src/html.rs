@@ -64,7 +64,6 @@ struct ReportContent {
 impl HtmlReport {
     /// Verifies a file like [`crate::verify`], and adds a section for it. If integrity is not
     /// verified, the section says so and shows none of the file's content.
-    #[must_use]
     pub fn verify(
         &mut self,
         name: &str,
@@ -78,7 +77,6 @@ impl HtmlReport {
     /// Verifies a file, and returns what a reader would open, by relative path: the report, the
     /// tables of an audit, and each trusted timestamp with the text that it covers. For a file that
     /// is not verified, that is only a report which says so.
-    #[must_use]
     pub fn unpack(
         name: &str,
         file: &[u8],
@@ -145,13 +143,11 @@ impl HtmlReport {
     }
 
     /// Returns the sections without the surrounding page.
-    #[must_use]
     pub fn body(&self) -> String {
         self.articles.concat()
     }
 
     /// Returns the page; `None` if no file was added.
-    #[must_use]
     pub fn render(&self) -> Option<String> {
         (!self.articles.is_empty()).then(|| {
             page(
@@ -176,8 +172,8 @@ impl ReportContent {
         if is_about_watching(entry) {
             return;
         }
-        self.picture.add(&EntryKeys::of(entry));
-        let row = TimelineRow::of(entry);
+        self.picture.add(&EntryKeys::from_entry(entry));
+        let row = TimelineRow::from_entry(entry);
         match entry.same_call_as() {
             Some(first) if self.duplicates.len() < ROWS_MAX => self.duplicates.push((first.0, row)),
             Some(_) => self.omitted += 1,
@@ -223,7 +219,7 @@ impl ReportContent {
     /// Gives each report the state of its whole call, and counts those.
     fn settle_states(&mut self) {
         let calls = WholeCalls::from(self.summary.quantities.calls());
-        let state = |call| State::of_call(call, self.newest_unix_ns);
+        let state = |call| State::from_call(call, self.newest_unix_ns);
         self.summary.calls = calls.iter().map(state).collect();
         let models = calls
             .iter()

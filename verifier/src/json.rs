@@ -12,7 +12,6 @@ pub const VERIFY_SCHEMA: &str = "proofline.verify/v1";
 
 impl FileReports {
     /// Returns the document about all files.
-    #[must_use]
     pub fn to_json(&self) -> Value {
         let files: Vec<Value> = self.files().iter().map(FileReport::to_json).collect();
         json!({ "schema": VERIFY_SCHEMA, "exit_code": self.exit_code(), "files": files })
@@ -21,7 +20,6 @@ impl FileReports {
 
 impl FileReport {
     /// Returns the part of the document that is about this file.
-    #[must_use]
     pub fn to_json(&self) -> Value {
         let of = &self.report;
         let check = |check: &Check| json!({ "name": check.name.as_str(), "outcome": outcome(check.outcome), "detail": check.detail });

@@ -71,10 +71,9 @@ pub use proofline_proofs::{
 pub use proofline_text::terminal::{escape, escape_json};
 pub use report::{Fact, Report};
 pub use reports::{FileReport, FileReports};
-pub use rfc3339::of_nanoseconds as rfc3339_of_nanoseconds;
+pub use rfc3339::format_nanoseconds as format_rfc3339;
 pub use verify::{
     entry_span, verify, verify_audit, verify_cose_receipt, verify_evidence, verify_tlog_proof,
 };
 
-#[doc(hidden)]
 pub use proofline_proofs::internal;

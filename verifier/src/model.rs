@@ -23,7 +23,6 @@ mod changes;
 mod containments;
 mod dating;
 mod erasures;
-#[doc(hidden)]
 pub mod fold;
 mod gaps;
 mod grants;
@@ -34,7 +33,6 @@ pub(crate) mod released;
 mod rules;
 mod state;
 mod tally;
-#[doc(hidden)]
 pub mod targets;
 mod watch;
 
@@ -47,11 +45,9 @@ pub use self::approvals::{
     ApprovalState, Approvals, StaleReason,
 };
 pub use self::changes::{ChangeHistory, FieldChange};
-#[doc(hidden)]
 pub use self::containments::last_release;
 pub use self::containments::{Containment, Containments, fold_containment};
 pub use self::dating::{Dating, DatingFault, LATE_NS, SuspectStretch};
-#[doc(hidden)]
 pub use self::erasures::{ErasureRequest, ErasureRequests, ErasureTarget};
 pub use self::gaps::{Gap, GapKind, Gaps, SILENCE_NS};
 pub use self::grants::{Granted, Grants};

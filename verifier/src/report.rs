@@ -70,7 +70,6 @@ pub struct Report {
 
 impl Report {
     /// Reports that a file could not be read at all.
-    #[must_use]
     pub fn unreadable(reason: String) -> Self {
         let check = Check {
             name: CheckName::Format,
@@ -85,7 +84,7 @@ impl Report {
     }
 
     /// Reports on the checks of a file. `describe` adds what it proves, if all of them passed.
-    pub(crate) fn of<T>(
+    pub(crate) fn build<T>(
         (checklist, proven): Checked<T>,
         describe: impl FnOnce(&mut Self, T),
     ) -> Self {
@@ -98,14 +97,12 @@ impl Report {
 
     /// Returns the verdict over all checks: one failure proves the evidence wrong, one missing
     /// check leaves it undecided.
-    #[must_use]
     pub fn integrity(&self) -> Integrity {
-        Integrity::of(&self.checks)
+        Integrity::from_checks(&self.checks)
     }
 
     /// Returns the exit code of `proofline-verify`: that of the integrity, but 4 for a file that
     /// is incomplete, or has a figure that is not proven.
-    #[must_use]
     pub fn exit_code(&self) -> u8 {
         let is_unproven = self.facts.iter().any(|fact| fact.name == UNPROVEN);
         let is_partial = self.completeness == Completeness::Incomplete || self.figures_unproven;
@@ -118,7 +115,6 @@ impl Report {
     }
 
     /// Returns whether the file has payloads.
-    #[must_use]
     pub fn has_payloads(&self) -> bool {
         self.facts.iter().any(|fact| fact.name == PAYLOAD)
     }
@@ -139,7 +135,6 @@ impl Report {
     }
 
     /// Returns the first check that failed, else the first that could not be made.
-    #[must_use]
     pub fn decisive_check(&self) -> Option<&Check> {
         let first = |outcome| self.checks.iter().find(|check| check.outcome == outcome);
         first(Outcome::Failed).or_else(|| first(Outcome::NotChecked))

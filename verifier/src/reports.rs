@@ -31,13 +31,11 @@ impl FileReports {
     }
 
     /// Returns the reports.
-    #[must_use]
     pub fn files(&self) -> &[FileReport] {
         &self.files
     }
 
     /// Returns the worst verdict.
-    #[must_use]
     pub fn integrity(&self) -> Integrity {
         self.files
             .iter()
@@ -48,7 +46,6 @@ impl FileReports {
 
     /// Returns the exit code of `proofline-verify`: that of the worst verdict, but at least 4 if a
     /// file is incomplete.
-    #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self.integrity() {
             Integrity::Verified => self
@@ -62,7 +59,6 @@ impl FileReports {
     }
 
     /// Returns the line that counts the verdicts of several files; nothing for one.
-    #[must_use]
     pub fn summary(&self) -> String {
         if self.files.len() < 2 {
             return String::new();

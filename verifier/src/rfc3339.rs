@@ -18,13 +18,12 @@ const MONTHS: [&str; 12] = [
 ];
 
 /// Formats seconds since the Unix epoch.
-pub(crate) fn of_seconds(unix_s: u64) -> String {
+pub(crate) fn format_seconds(unix_s: u64) -> String {
     format!("{}Z", date_and_time(unix_s))
 }
 
 /// Formats nanoseconds since the Unix epoch, with all nine digits.
-#[must_use]
-pub fn of_nanoseconds(unix_ns: u64) -> String {
+pub fn format_nanoseconds(unix_ns: u64) -> String {
     format!(
         "{}.{:09}Z",
         date_and_time(unix_ns / SECOND_NS),
@@ -110,7 +109,7 @@ fn civil(days: u64) -> (u64, u64, u64) {
 
 #[cfg(test)]
 mod tests {
-    use super::{day_and_time, day_in_words, of_nanoseconds, of_seconds, time_of_day};
+    use super::{day_and_time, day_in_words, format_nanoseconds, format_seconds, time_of_day};
 
     #[test]
     fn known_instants_format_correctly() {
@@ -122,10 +121,10 @@ mod tests {
             (4_107_542_400, "2100-03-01T00:00:00Z"),
         ];
         for (unix_s, text) in known {
-            assert_eq!(of_seconds(unix_s), text);
+            assert_eq!(format_seconds(unix_s), text);
         }
         assert_eq!(
-            of_nanoseconds(1_700_000_000_000_000_007),
+            format_nanoseconds(1_700_000_000_000_000_007),
             "2023-11-14T22:13:20.000000007Z"
         );
         assert_eq!(day_in_words(1_700_000_000_000_000_007), "14 November 2023");
@@ -135,7 +134,7 @@ mod tests {
 
     #[test]
     fn largest_numbers_do_not_overflow() {
-        assert!(of_nanoseconds(u64::MAX).starts_with("2554-"));
-        assert!(of_seconds(u64::MAX).ends_with('Z'));
+        assert!(format_nanoseconds(u64::MAX).starts_with("2554-"));
+        assert!(format_seconds(u64::MAX).ends_with('Z'));
     }
 }

@@ -44,7 +44,7 @@ struct Trust<'a> {
 }
 
 impl<'a> Trust<'a> {
-    fn of(policy: &'a Policy) -> Self {
+    fn from_policy(policy: &'a Policy) -> Self {
         Self {
             policy,
             dates: None,
@@ -64,24 +64,21 @@ impl<'a> Trust<'a> {
                 .extend_from_slice(&dates.attestations.trusted);
             attestations.untrusted_timestamps += dates.attestations.untrusted_timestamps;
         }
-        basis::of_time(entries, &attestations)
+        basis::time_facts(entries, &attestations)
     }
 }
 
 fn single(entry: &LogEntry) -> EventRun {
-    EventRun::single(Moment::of(entry))
+    EventRun::single(Moment::from_entry(entry))
 }
 
 /// Verifies a file of evidence, whose format it tells by its content. With `held`, the file's
 /// checkpoint must also continue that one.
-#[must_use]
 pub fn verify(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
     verify_with_entries(file, policy, held, &mut |_| ()).0
 }
 
 /// Returns the first and the last entry of a file, if it is verified and has any.
-#[doc(hidden)]
-#[must_use]
 pub fn entry_span(file: &[u8], policy: &Policy) -> Option<std::ops::RangeInclusive<u64>> {
     let (mut first, mut last) = (u64::MAX, 0);
     verify_with_entries(file, policy, None, &mut |entry| {
@@ -91,11 +88,10 @@ pub fn entry_span(file: &[u8], policy: &Policy) -> Option<std::ops::RangeInclusi
 }
 
 /// Verifies a `.tlog-proof` file.
-#[must_use]
 pub fn verify_tlog_proof(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
-    of_entry(
+    verify_entry(
         check_tlog_proof(file, policy, held),
-        Trust::of(policy),
+        Trust::from_policy(policy),
         &mut |_| (),
     )
 }
@@ -104,21 +100,20 @@ pub fn verify_tlog_proof(file: &[u8], policy: &Policy, held: Option<&HeldCheckpo
 ///
 /// If `held` gives a checkpoint at least as new as the receipt's tree, it authenticates the tree
 /// size and adds its cosignatures.
-#[must_use]
 pub fn verify_cose_receipt(
     file: &[u8],
     entry: Option<&[u8]>,
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
 ) -> Report {
-    Report::of(
+    Report::build(
         check_cose_receipt(file, entry, policy, held),
         |report, receipt| {
             report
                 .facts
                 .extend([fact("origin", receipt.origin), fact("root", receipt.root)]);
-            report.facts.extend(facts::of_entry(&receipt.entry));
-            report.facts.extend(basis::of_time(
+            report.facts.extend(facts::entry_facts(&receipt.entry));
+            report.facts.extend(basis::time_facts(
                 vec![single(&receipt.entry)],
                 &Attestations::default(),
             ));
@@ -128,25 +123,23 @@ pub fn verify_cose_receipt(
 
 /// Verifies an `.evidence.zip` file, and passes each page to a callback as soon as it is verified.
 /// Trust the pages only if the report says that integrity is verified.
-#[must_use]
 pub fn verify_evidence(
     file: &[u8],
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
     on_page: &mut dyn FnMut(&VerifiedPage),
 ) -> Report {
-    verify_bundle(file, Trust::of(policy), held, on_page).0
+    verify_bundle(file, Trust::from_policy(policy), held, on_page).0
 }
 
 /// Like [`verify_evidence`], but also returns the tables and figures if the file is a verified
 /// audit pack, or the evidence for a control.
-#[must_use]
 pub fn verify_audit(
     file: &[u8],
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
 ) -> (Report, Option<Audit>) {
-    let (report, contents) = verify_bundle(file, Trust::of(policy), held, &mut |_| ());
+    let (report, contents) = verify_bundle(file, Trust::from_policy(policy), held, &mut |_| ());
     (report, contents.audit)
 }
 
@@ -188,17 +181,17 @@ fn verify_proof(
     let policy = trust.for_checks();
     let report = match recognise(file) {
         Some(EvidenceKind::TlogProof) => {
-            of_entry(check_tlog_proof(file, policy, held), trust, on_entry)
+            verify_entry(check_tlog_proof(file, policy, held), trust, on_entry)
         }
         Some(EvidenceKind::SessionProof) => {
-            of_entry(check_session_proof(file, policy, held), trust, on_entry)
+            verify_entry(check_session_proof(file, policy, held), trust, on_entry)
         }
         Some(EvidenceKind::SessionEvidence) => {
-            of_session(check_session_evidence(file, policy, held), trust, on_entry)
+            verify_session(check_session_evidence(file, policy, held), trust, on_entry)
         }
         Some(EvidenceKind::CoseReceipt) => verify_cose_receipt(file, None, policy, held),
         Some(EvidenceKind::InheritedRows) => {
-            Report::of(check_inherited_rows(file, policy, held), add_rows)
+            Report::build(check_inherited_rows(file, policy, held), add_rows)
         }
         Some(EvidenceKind::Evidence) => {
             let mut on_page =
@@ -232,7 +225,7 @@ fn verify_bundle(
             let mut report = Report::from(checklist);
             contents.question = Some(answer.summary.question.clone());
             let entries =
-                answer::describe(&mut report, &bundle, (answer, walk.as_ref()), policy, tally);
+                answer::describe(&mut report, &bundle, answer, walk.as_ref(), policy, tally);
             (report, entries)
         }
         BundleContents::Record(proven) => {
@@ -257,7 +250,7 @@ fn verify_bundle(
         .extend(trust.time_facts(entries, bundle.attestations.clone()));
     report
         .facts
-        .push(basis::of_policy(trust.policy, &registries));
+        .push(basis::policy_fact(trust.policy, &registries));
 
     for command in bundle.logs.iter().flat_map(|log| &log.commands) {
         contents.rules.add(command);
@@ -266,16 +259,16 @@ fn verify_bundle(
     (report, contents)
 }
 
-fn of_entry(
+fn verify_entry(
     checked: Checked<ProvenEntry>,
     trust: Trust<'_>,
     on_entry: &mut dyn FnMut(&LogEntry),
 ) -> Report {
-    Report::of(checked, |report, proven| {
+    Report::build(checked, |report, proven| {
         report
             .facts
-            .extend(facts::of_checkpoint(&proven.checkpoint));
-        report.facts.extend(facts::of_entry(&proven.entry));
+            .extend(facts::checkpoint_facts(&proven.checkpoint));
+        report.facts.extend(facts::entry_facts(&proven.entry));
 
         let witnesses = basis::witnesses(&proven.checkpoint, trust.policy, &[]);
         report
@@ -285,13 +278,13 @@ fn of_entry(
     })
 }
 
-fn of_session(
+fn verify_session(
     checked: Checked<ProvenSession>,
     trust: Trust<'_>,
     on_entry: &mut dyn FnMut(&LogEntry),
 ) -> Report {
     let policy = trust.policy;
-    Report::of(checked, |report, session| {
+    Report::build(checked, |report, session| {
         let checkpoint = &session.checkpoint;
         report.warnings.extend(
             session
@@ -299,8 +292,8 @@ fn of_session(
                 .iter()
                 .flat_map(|registry| registry.retired_keys_in(policy)),
         );
-        report.facts.extend(facts::of_checkpoint(checkpoint));
-        report.facts.extend(facts::of_session(&session.members));
+        report.facts.extend(facts::checkpoint_facts(checkpoint));
+        report.facts.extend(facts::session_facts(&session.members));
         facts::add_segments(report, &session.segments);
 
         let mut watched = WatchCoverage::default();
@@ -311,7 +304,7 @@ fn of_session(
         for cosigner in &checkpoint.cosigners {
             watched.read_at(cosigner.unix_s.saturating_mul(SECOND_NS));
         }
-        report.facts.extend(facts::of_watch(&watched, true));
+        report.facts.extend(facts::watch_facts(&watched, true));
 
         add_session_extent(report, &session, policy);
 
@@ -319,7 +312,7 @@ fn of_session(
         report
             .facts
             .extend(trust.time_facts(session.members.iter().map(single).collect(), witnesses));
-        report.facts.push(basis::of_policy(
+        report.facts.push(basis::policy_fact(
             policy,
             &Vec::from_iter(&session.registries),
         ));
@@ -355,7 +348,7 @@ fn add_rows(report: &mut Report, proven: ProvenRows) {
         predecessor,
         rows,
     } = proven;
-    report.facts.extend(facts::of_checkpoint(&checkpoint));
+    report.facts.extend(facts::checkpoint_facts(&checkpoint));
     report
         .facts
         .push(fact("inherited from", predecessor.origin));

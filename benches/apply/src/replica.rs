@@ -38,8 +38,8 @@ impl Replica {
     pub(crate) fn open(path: &Path, load: Load) -> Result<Self> {
         let state = State::open(path)?;
         let mut ledger = Ledger::open(&state)?;
-        ledger.note_keys();
-        ledger.note_facts();
+        ledger.collect_keys();
+        ledger.collect_facts();
 
         let mut replica = Self {
             index: KeyIndex::open(&state)?,

@@ -34,11 +34,11 @@ impl State {
     pub(crate) fn open(path: &Path) -> Result<Self> {
         let cache = Cache::new_lru_cache(options::CACHE_BYTES);
         let families = Table::ALL.map(|table| {
-            ColumnFamilyDescriptor::new(table.name(), options::of_table(&cache, table))
+            ColumnFamilyDescriptor::new(table.name(), options::table_options(&cache, table))
         });
 
         Ok(Self {
-            db: DB::open_cf_descriptors(&options::of_database(), path, families)?,
+            db: DB::open_cf_descriptors(&options::database_options(), path, families)?,
             index_buffer: RefCell::default(),
             lookups: Cell::default(),
             rows_written: Cell::default(),

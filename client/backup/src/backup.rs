@@ -109,7 +109,6 @@ impl Backup {
     }
 
     /// Keeps the payloads in a bucket, which must be neither versioned nor locked.
-    #[must_use]
     pub fn with_payloads_in(self, bucket: Arc<dyn Objects>) -> Self {
         Self {
             payloads: BackupFiles::in_bucket(bucket),
@@ -118,7 +117,6 @@ impl Backup {
     }
 
     /// Keeps the payloads in another directory.
-    #[must_use]
     pub fn with_payloads_at(self, directory: &Path) -> Self {
         Self {
             payloads: BackupFiles::in_directory(directory),
@@ -133,9 +131,6 @@ impl Backup {
     }
 
     /// Returns where earlier runs kept the payloads, unless they are with the entries.
-    ///
-    /// # Errors
-    /// [`BackupError`] when the storage cannot be read.
     pub fn payloads_elsewhere(&self) -> Result<Option<String>, BackupError> {
         let found =
             proofline_backup::Manifests::read(&*self.objects).map_err(BackupError::storage)?;
@@ -185,7 +180,6 @@ impl Backup {
     }
 
     /// Sets how many bytes of old files [`Self::update`] rereads, least recently checked first.
-    #[must_use]
     pub fn rereading(self, bytes: u64) -> Self {
         Self {
             reread_bytes: bytes,
@@ -194,8 +188,6 @@ impl Backup {
     }
 
     /// Makes [`Self::update_payloads`] destroy the payloads of entries that the ledger lost.
-    #[doc(hidden)]
-    #[must_use]
     pub fn destroying_lost_payloads(self) -> Self {
         Self {
             destroys_lost_payloads: true,
@@ -204,7 +196,6 @@ impl Backup {
     }
 
     /// Returns the archive of a backup in tiles.
-    #[must_use]
     fn archive(&self) -> TileArchive {
         self.directory.archive()
     }

@@ -144,7 +144,6 @@ pub struct TileArchive {
 
 impl TileArchive {
     /// Refers to an archive directory, without reading it.
-    #[must_use]
     pub fn at(root: &Path) -> Self {
         Self {
             root: root.to_owned(),
@@ -497,7 +496,7 @@ impl ArchiveUpdate<'_> {
     ) -> Result<BTreeSet<String>, TileArchiveError> {
         let from = EntryIndex(logs::start(to.size.0) + self.tree.size().0);
         let mut reader = EntryReader::new(
-            client.of_log(to.log()),
+            client.for_log(to.log()),
             from,
             ReadMode::Until(EntryIndex(to.size.0)),
         );

@@ -94,7 +94,7 @@ impl Exit {
     }
 
     /// Classifies an error.
-    pub(crate) fn of(error: &anyhow::Error) -> Self {
+    pub(crate) fn from_error(error: &anyhow::Error) -> Self {
         if error.is::<UsageError>() {
             Self::Usage
         } else if error.is::<MissingLog>() {
@@ -137,7 +137,7 @@ pub(crate) fn code(error: &anyhow::Error) -> &'static str {
         _ => call_error(error).and_then(CallError::refusal),
     };
     match refusal.map(|refusal| refusal.reason) {
-        None | Some(Reason::Unnamed) => Exit::of(error).name(),
+        None | Some(Reason::Unnamed) => Exit::from_error(error).name(),
         Some(reason) => reason.as_str(),
     }
 }
@@ -483,7 +483,7 @@ mod tests {
             Err::<(), _>(nobody()).context("while trying").unwrap_err(),
         ];
         for error in errors {
-            assert_eq!(Exit::of(&error), Exit::Unreachable, "{error}");
+            assert_eq!(Exit::from_error(&error), Exit::Unreachable, "{error}");
             assert!(hint(&error).is_some());
         }
     }
@@ -515,7 +515,7 @@ mod tests {
             (EvidenceExportError::NoPage.into(), Exit::Failed),
         ];
         for (error, exit) in errors {
-            assert_eq!(Exit::of(&error), exit, "{error}");
+            assert_eq!(Exit::from_error(&error), exit, "{error}");
         }
     }
 
@@ -560,7 +560,7 @@ mod tests {
             }
             .into();
             assert_eq!(
-                (Exit::of(&refused), super::code(&refused)),
+                (Exit::from_error(&refused), super::code(&refused)),
                 (exit, reason.as_str()),
                 "{refused}"
             );
@@ -576,7 +576,7 @@ mod tests {
         let error = anyhow::Error::from(CommandError::FateUnknown(gave_up(Fault::TimedOut(
             Duration::from_secs(1),
         ))));
-        assert_eq!(Exit::of(&error), Exit::Unreachable);
+        assert_eq!(Exit::from_error(&error), Exit::Unreachable);
         assert!(
             error.to_string().contains("may still take effect"),
             "{error}"
@@ -586,7 +586,10 @@ mod tests {
 
     #[test]
     fn usage_error_exits_with_usage_code() {
-        assert_eq!(Exit::of(&UsageError("give --tenant").into()), Exit::Usage);
+        assert_eq!(
+            Exit::from_error(&UsageError("give --tenant").into()),
+            Exit::Usage
+        );
     }
 
     #[test]
@@ -606,7 +609,7 @@ mod tests {
     fn divergence_proves_the_log_wrong() {
         let index = proofline_ledger::EntryIndex(4);
         assert_eq!(
-            Exit::of(&Divergence::Different(index).into()),
+            Exit::from_error(&Divergence::Different(index).into()),
             Exit::ProvenWrong
         );
     }

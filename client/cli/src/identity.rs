@@ -54,7 +54,7 @@ impl NamedKey {
 /// Returns the tenant that the environment or the profile names.
 pub(crate) fn default_tenant(connection: &Connection) -> Option<String> {
     let of_profile = || {
-        ProfileIdentity::of(connection.client.profile_path())
+        ProfileIdentity::from_profile(connection.client.profile_path())
             .ok()?
             .collector?
             .tenant
@@ -64,7 +64,7 @@ pub(crate) fn default_tenant(connection: &Connection) -> Option<String> {
 
 impl ProfileIdentity {
     /// Reads the identity of a profile.
-    pub(crate) fn of(profile: &Path) -> Result<Self> {
+    pub(crate) fn from_profile(profile: &Path) -> Result<Self> {
         let text = read_text(profile).with_context(|| profile.display().to_string())?;
         let read: Self = toml::from_str(&text).with_context(|| profile.display().to_string())?;
         let beside = |named: NamedKey| NamedKey {
@@ -104,7 +104,7 @@ mod tests {
     fn identity(text: &str) -> Result<ProfileIdentity> {
         let file = tempfile::NamedTempFile::new()?;
         fs::write(file.path(), text)?;
-        ProfileIdentity::of(file.path())
+        ProfileIdentity::from_profile(file.path())
     }
 
     #[test]

@@ -111,7 +111,7 @@ fn read_file<D>(
     parse: Parse<D>,
     sender: &mpsc::Sender<InputItem<D>>,
 ) -> Result<()> {
-    let mut documents = Documents::of(files::open(path)?, layout);
+    let mut documents = Documents::new(files::open(path)?, layout);
     while let Some(document) = documents.next()? {
         *number += 1;
         let place = InputPosition {

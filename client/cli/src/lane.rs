@@ -25,9 +25,9 @@ impl CollectorArguments {
     /// Returns the collector of the flags, else the profile's.
     pub(crate) fn named(&self, connection: &Connection) -> Result<NamedKey> {
         let profile = &connection.profile.path;
-        let mut own = ProfileIdentity::of(profile)?.collector;
+        let mut own = ProfileIdentity::from_profile(profile)?.collector;
         if own.is_none() && connection.is_development() {
-            own = ProfileIdentity::of(&profile.with_extension("development"))?.collector;
+            own = ProfileIdentity::from_profile(&profile.with_extension("development"))?.collector;
         }
 
         let id = self

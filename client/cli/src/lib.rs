@@ -37,7 +37,6 @@ pub use self::output::streams::CapturedOutput;
 use self::{arguments::OutputFormat, command::Arguments, exit::Exit};
 
 /// Runs the command line of this process. `version` is what `--version` prints.
-#[must_use]
 pub fn main(version: &'static str) -> ExitCode {
     let arguments =
         match Arguments::from_line(Arguments::command().version(version), std::env::args_os()) {
@@ -54,7 +53,6 @@ pub fn main(version: &'static str) -> ExitCode {
 
 /// Runs a command line on this thread, for tests. Help, usage errors, progress bars and receipts of
 /// events are printed as usual.
-#[must_use]
 pub fn capture(line: &[&str]) -> CapturedOutput {
     output::streams::capture(|| {
         Arguments::from_line(Arguments::command(), line)
@@ -86,7 +84,7 @@ fn run_and_report(arguments: Arguments) -> Exit {
                     exit::hint(&error),
                 );
             }
-            Exit::of(&error)
+            Exit::from_error(&error)
         }
     }
 }

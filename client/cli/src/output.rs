@@ -109,7 +109,7 @@ impl CommandOutput {
     /// Ends with an error, after what was done is printed.
     pub(crate) fn with_error(self, error: anyhow::Error) -> Self {
         Self {
-            exit: Exit::of(&error),
+            exit: Exit::from_error(&error),
             failure: Some(error),
             ..self
         }

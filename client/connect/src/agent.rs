@@ -58,7 +58,6 @@ impl Agent {
     pub const ALL: [Self; 3] = [Self::ClaudeCode, Self::Codex, Self::GeminiCli];
 
     /// The name in hook addresses, and that of its tool map.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::ClaudeCode => "claude-code",
@@ -68,13 +67,11 @@ impl Agent {
     }
 
     /// The agent with this [`Self::name`].
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|agent| agent.name() == name)
     }
 
     /// What still gets through with the settings that this crate writes.
-    #[must_use]
     pub const fn limits(self) -> &'static [&'static str] {
         match self {
             Self::ClaudeCode => &[
@@ -108,7 +105,6 @@ impl Agent {
     }
 
     /// The hook events whose answer can stop a call. The first is [`Self::before_call`].
-    #[must_use]
     pub const fn blocking_events(self) -> &'static [&'static str] {
         match self {
             // The text of a skill can run commands, which are no tool calls.
@@ -119,7 +115,6 @@ impl Agent {
     }
 
     /// The hook event before a tool call.
-    #[must_use]
     pub const fn before_call(self) -> &'static str {
         match self {
             Self::ClaudeCode | Self::Codex => "PreToolUse",
@@ -129,7 +124,6 @@ impl Agent {
 
     /// Returns the event before a call, if input that cannot be parsed may be of one: one of its
     /// event names is that event, or it has none. Editors spell both in camel case.
-    #[must_use]
     pub fn blocking_event_in(self, input: &[u8]) -> Option<&'static str> {
         let input = String::from_utf8_lossy(input);
         let values = ["\"hook_event_name\"", "\"hookEventName\""]
@@ -262,13 +256,11 @@ impl Locations {
         })
     }
 
-    #[must_use]
     pub fn token_file(&self) -> PathBuf {
         self.state.join(format!("{}.token", self.agent.name()))
     }
 
     /// Returns whether the agent has been used or configured by this user.
-    #[must_use]
     pub fn is_in_use(&self) -> bool {
         self.settings.parent().is_some_and(path::Path::exists)
     }

@@ -35,7 +35,7 @@ pub(crate) fn files() -> Result<[PathBuf; 2]> {
 /// Returns a whole file whose hooks run a command.
 pub(crate) fn settings(command: &str) -> Value {
     // `failClosed` blocks on any failure, but PowerShell would not pass one on.
-    let end = match Shell::of_syntax(command) {
+    let end = match Shell::from_syntax(command) {
         Shell::Posix => "",
         shell @ Shell::PowerShell => shell.or_block(),
     };

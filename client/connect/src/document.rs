@@ -48,7 +48,7 @@ pub(crate) fn lookup<'a>(value: &'a Value, path: &[impl AsRef<str>]) -> Option<&
 
 impl Document {
     /// Parses the text of a file, which may be missing. A byte-order mark is dropped.
-    pub(crate) fn of_file(format: Format, file: &Path, text: Option<&str>) -> Result<Self> {
+    pub(crate) fn from_file(format: Format, file: &Path, text: Option<&str>) -> Result<Self> {
         Self::parse(format, text.unwrap_or(""))
             .with_context(|| format!("{} is not valid, so correct it first", file.display()))
     }

@@ -40,13 +40,11 @@ impl FileChange {
         })
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.before == self.after
     }
 
     /// Returns the changed lines without those around them, which may hold the user's secrets.
-    #[must_use]
     pub fn diff(&self) -> String {
         let [before, after] = [&self.before, &self.after]
             .map(|text| text.as_deref().unwrap_or("").replace("\r\n", "\n"));

@@ -42,7 +42,7 @@ pub(crate) struct FilterService {
 
 impl FilterService {
     pub(crate) fn new(profile: &Path, collector_id: &str, journals: &Path) -> Result<Self> {
-        let keys = TenantKeys::of_profile(profile).with_own_directory(journals);
+        let keys = TenantKeys::from_profile(profile).with_own_directory(journals);
         Ok(Self {
             collector_id: collector_id.to_owned(),
             filter: TenantFilter::new(keys),

@@ -64,7 +64,7 @@ impl Hook {
             None => relay.to_owned(),
         };
         let token_file = token_file.map(absolute).transpose()?;
-        Ok(Self::of_words(
+        Ok(Self::from_words(
             agent,
             &absolute(program)?,
             &relay,
@@ -73,7 +73,7 @@ impl Hook {
     }
 
     /// Takes the paths as they are, which may be those of another system.
-    pub(crate) fn of_words(
+    pub(crate) fn from_words(
         agent: Agent,
         program: &str,
         relay: &str,
@@ -90,7 +90,6 @@ impl Hook {
     }
 
     /// Makes a command honour the proxy variables.
-    #[must_use]
     pub(crate) fn through_proxy(self, is_wanted: bool) -> Self {
         match self {
             Self::Command(command) if is_wanted => Self::Command(format!("{command} --use-proxy")),
@@ -98,7 +97,6 @@ impl Hook {
         }
     }
 
-    #[must_use]
     pub fn http(agent: Agent, relay: &str, token: &Token) -> Self {
         Self::Http {
             url: format!("{}/v1/hooks/{}", relay.trim_end_matches('/'), agent.name()),
@@ -107,13 +105,13 @@ impl Hook {
     }
 
     /// Reads a handler in an agent's settings; `None` if it is not Proofline's.
-    pub(crate) fn of_handler(agent: Agent, handler: &Value) -> Option<Self> {
+    pub(crate) fn from_handler(agent: Agent, handler: &Value) -> Option<Self> {
         let text = |pointer: &str| handler.pointer(pointer).and_then(Value::as_str);
         if let Some(command) = text("/command") {
             let is_ours = (command.contains("proofline-guard")
                 || command.contains("proofline-relay"))
                 && command.contains(&format!(" hook {}", agent.name()));
-            let command = command.trim_end_matches(Shell::of_syntax(command).or_block());
+            let command = command.trim_end_matches(Shell::from_syntax(command).or_block());
             return is_ours.then(|| Self::Command(command.to_owned()));
         }
         // Earlier releases printed `/hooks/TOKEN/AGENT`.
@@ -135,7 +133,7 @@ impl Hook {
         let blocks = agent.blocking_events().contains(&event);
         let mut members = match self {
             Self::Command(command) => {
-                let shell = Shell::of_syntax(command);
+                let shell = Shell::from_syntax(command);
                 let end = if blocks { shell.or_block() } else { "" };
                 let mut members = vec![
                     ("type", "command".into()),
@@ -182,7 +180,7 @@ impl Hook {
             }
             Self::Http { url, authorization } => request(url, authorization.as_deref(), None).await,
         };
-        HookStatus::of(answer.map_err(StatusError::Other)?)
+        HookStatus::from_answer(answer.map_err(StatusError::Other)?)
     }
 
     /// Has the hook report the coding agents of this machine. An HTTP hook cannot.
@@ -224,7 +222,7 @@ impl Hook {
 
 impl HookStatus {
     /// Reads the relay's answer.
-    pub(crate) fn of(answer: Value) -> Result<Self, StatusError> {
+    pub(crate) fn from_answer(answer: Value) -> Result<Self, StatusError> {
         match answer.get("error").and_then(Value::as_str) {
             Some("unknown_caller") => Err(StatusError::UnknownCaller),
 
@@ -263,7 +261,7 @@ fn refusal(answer: &Value) -> anyhow::Error {
 
 /// Runs a command as the hook before a call, in the agent's shell.
 async fn run_in_shell(command: &str, input: &Value) -> Result<Output> {
-    let line = format!("{command}{}", Shell::of_syntax(command).or_block());
+    let line = format!("{command}{}", Shell::from_syntax(command).or_block());
     let mut child = Shell::running(command).spawn(&line)?;
     if let Some(mut stdin) = child.stdin.take() {
         // A command that reads nothing is judged by its exit code and its output.

@@ -73,7 +73,8 @@ impl Installation {
             Some(record) => record.revert(locations, current.as_deref())?,
             None => current.clone(),
         };
-        let mut document = Document::of_file(locations.agent.format(), file, original.as_deref())?;
+        let mut document =
+            Document::from_file(locations.agent.format(), file, original.as_deref())?;
 
         // Telemetry that already goes elsewhere is left alone.
         let other_telemetry = settings.other_destination(&document.value()?);
@@ -158,7 +159,7 @@ impl Record {
         }
 
         let mut document =
-            Document::of_file(locations.agent.format(), &locations.settings, Some(current))?;
+            Document::from_file(locations.agent.format(), &locations.settings, Some(current))?;
         let unchanged = document.value()?;
         remove_hooks(&mut document, locations.agent, &locations.settings)?;
 
@@ -236,7 +237,7 @@ fn remove_hooks(document: &mut Document, agent: Agent, file: &Path) -> Result<()
         !handlers(group).is_empty()
             && handlers(group)
                 .iter()
-                .all(|handler| Hook::of_handler(agent, handler).is_some())
+                .all(|handler| Hook::from_handler(agent, handler).is_some())
     };
 
     for event in agent.events() {

@@ -77,7 +77,7 @@ pub(crate) async fn add_to(input: Bytes, entry_point: Option<&str>) -> Bytes {
 impl CallInput {
     /// Returns the worktree of its directory, and all that it may touch.
     async fn worktrees(&self) -> (Option<Worktree>, Vec<Worktree>) {
-        let mut all = worktrees::of_call(&self.cwd, &self.tool_input);
+        let mut all = worktrees::find(&self.cwd, &self.tool_input);
 
         if let Some(line) = self.pending_command().filter(|line| line.contains("push")) {
             let named = worktrees::named_directories(&self.cwd, &self.tool_input);

@@ -54,7 +54,7 @@ enum LoginClient {
 }
 
 impl LoginFile {
-    pub(crate) fn of(relay: &str) -> Result<Self> {
+    pub(crate) fn for_relay(relay: &str) -> Result<Self> {
         let relay = relay.trim_end_matches('/');
         let digest = hex::encode(Sha256::digest(relay).split_at(8).0);
         Ok(Self {
@@ -89,7 +89,7 @@ impl LoginFile {
                  token. Its administrator can allow `offline_access`"
             );
         }
-        self.store(Some(&Login::of_person(&client, &tokens, None)?))
+        self.store(Some(&Login::for_person(&client, &tokens, None)?))
     }
 
     /// Signs a job of GitHub Actions in. Agents may hide the job's variables from their hooks.
@@ -105,7 +105,7 @@ impl LoginFile {
         };
         let request_token = variable("ACTIONS_ID_TOKEN_REQUEST_TOKEN")?;
 
-        self.store(Some(&Login::of_job(&client, &request_token).await?))
+        self.store(Some(&Login::for_job(&client, &request_token).await?))
     }
 
     /// Deletes the tokens. Returns whether there were any.
@@ -217,23 +217,23 @@ impl LoginClient {
             Self::Person(client) => {
                 let provider = Provider::new(&client.issuer, None);
                 let tokens = client.refresh(&provider, refresh_token).await?;
-                Ok(Login::of_person(client, &tokens, Some(refresh_token))?)
+                Ok(Login::for_person(client, &tokens, Some(refresh_token))?)
             }
-            Self::Job(client) => Login::of_job(client, refresh_token).await,
+            Self::Job(client) => Login::for_job(client, refresh_token).await,
         }
     }
 }
 
 impl Login {
     /// A provider that does not rotate refresh tokens sends none with a refresh.
-    fn of_person(client: &DeviceClient, tokens: &Tokens, earlier: Option<&str>) -> Result<Self> {
+    fn for_person(client: &DeviceClient, tokens: &Tokens, earlier: Option<&str>) -> Result<Self> {
         let token = client.token_for_relay(tokens)?;
         let refresh_token = tokens.refresh_token.as_deref().or(earlier);
         let client = LoginClient::Person(client.clone());
         Self::new(client, token, refresh_token, tokens.expires_in_s())
     }
 
-    async fn of_job(client: &JobClient, request_token: &str) -> Result<Self, GrantError> {
+    async fn for_job(client: &JobClient, request_token: &str) -> Result<Self, GrantError> {
         let token = client.token(request_token).await?;
         let client = LoginClient::Job(client.clone());
         Ok(Self::new(client, &token, Some(request_token), None)?)

@@ -73,7 +73,6 @@ impl NewCaller {
 
 impl RelayConfig {
     /// Returns the directory of the development cluster that the relay belongs to.
-    #[must_use]
     pub fn cluster_directory(&self) -> Option<&Path> {
         let root = self.path.ancestors().nth(2)?;
         root.join("cluster.json").is_file().then_some(root)
@@ -84,7 +83,7 @@ impl RelayConfig {
     pub fn read(path: &Path) -> Result<Self> {
         let text = read(path)?
             .with_context(|| format!("there is no relay configuration {}", path.display()))?;
-        let value = Document::of_file(Format::Toml, path, Some(&text))?.value()?;
+        let value = Document::from_file(Format::Toml, path, Some(&text))?.value()?;
         Ok(Self {
             path: path::absolute(path)?,
             text,

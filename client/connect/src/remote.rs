@@ -58,7 +58,7 @@ enum TokenSource {
 }
 
 impl RemoteArguments {
-    pub(crate) fn of(relay: &str, use_proxy: bool) -> Self {
+    pub(crate) fn new(relay: &str, use_proxy: bool) -> Self {
         Self {
             relay: relay.to_owned(),
             token_file: None,
@@ -76,7 +76,7 @@ impl RelayClient {
         let token = match (std::env::var("PROOFLINE_TOKEN"), &arguments.token_file) {
             (Ok(token), _) if !token.is_empty() => TokenSource::Given(token.into()),
             (_, Some(file)) => read_token(file).map(|_| TokenSource::File(file.clone()))?,
-            (_, None) => match LoginFile::of(&arguments.relay) {
+            (_, None) => match LoginFile::for_relay(&arguments.relay) {
                 Ok(login) if login.exists() => TokenSource::Login(login),
                 // Without a home there is no sign-in, and the relay may know the Unix user.
                 Ok(_) | Err(_) => TokenSource::None,
@@ -114,7 +114,6 @@ impl RelayClient {
         })
     }
 
-    #[must_use]
     pub(crate) fn with_token(self, token: Token) -> Self {
         Self {
             token: TokenSource::Given(token),
@@ -136,7 +135,7 @@ impl RelayClient {
 
         let answer = serde_json::from_slice(&body);
         let answer = answer.with_context(|| format!("the server at {} is not a relay", self.base));
-        HookStatus::of(answer.map_err(StatusError::Other)?)
+        HookStatus::from_answer(answer.map_err(StatusError::Other)?)
     }
 
     /// Sends one request, and returns status and body of the answer.

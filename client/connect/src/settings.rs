@@ -31,7 +31,6 @@ pub struct Telemetry {
 
 impl Telemetry {
     /// `token` is the caller's. The settings get the weaker one that is derived from it.
-    #[must_use]
     pub fn new(relay: &str, token: &Token) -> Self {
         Self {
             relay: relay.trim_end_matches('/').to_owned(),

@@ -35,7 +35,7 @@ impl Shell {
     }
 
     /// Returns the shell for which a line is written.
-    pub(crate) fn of_syntax(line: &str) -> Self {
+    pub(crate) fn from_syntax(line: &str) -> Self {
         if line.starts_with(CALL_OPERATOR) {
             Self::PowerShell
         } else {
@@ -48,7 +48,7 @@ impl Shell {
         if cfg!(windows) || has_drive(line.trim_start_matches('"')) {
             Self::PowerShell
         } else {
-            Self::of_syntax(line)
+            Self::from_syntax(line)
         }
     }
 

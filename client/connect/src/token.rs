@@ -34,7 +34,6 @@ impl Token {
 
     /// Returns the token that can only send this caller's telemetry. Agents need it in their
     /// settings, which a model may get to read.
-    #[must_use]
     pub fn for_telemetry(&self) -> Self {
         Self(hex::encode(
             Sha256::new()
@@ -44,12 +43,10 @@ impl Token {
         ))
     }
 
-    #[must_use]
     pub fn sha256(&self) -> [u8; 32] {
         Sha256::digest(&self.0).into()
     }
 
-    #[must_use]
     pub fn secret(&self) -> &str {
         &self.0
     }

@@ -135,7 +135,7 @@ async fn own_request(
 
     let subject = &person.own_calls.subject;
     let keys = connection.tenant_keys.pseudonym_keys(&at.tenant)?;
-    let spellings = Spellings::of_id(&Redactor::default(), &keys, subject);
+    let spellings = Spellings::for_id(&Redactor::default(), &keys, subject);
     let is_own = |request: &Approval| {
         let requester = request.requester.as_ref();
         requester.is_some_and(|requester| spellings.all().any(|own| own == requester.subject))

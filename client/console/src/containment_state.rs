@@ -57,7 +57,7 @@ impl<S: Screen> View<S> {
         });
 
         let min_size = entries.last().map_or(0, |entry| entry.index.0 + 1);
-        let states = ContainmentState::of(
+        let states = ContainmentState::fetch(
             &subjects,
             &self.tenant,
             min_size,
@@ -287,7 +287,11 @@ pub(crate) fn decide(
     id: impl std::fmt::Display,
     label: impl maud::Render,
 ) -> Markup {
-    decide_with(at, &QueryParams::of("do", operation).and("id", id), label)
+    decide_with(
+        at,
+        &QueryParams::single("do", operation).and("id", id),
+        label,
+    )
 }
 
 /// The same for a command with further terms.

@@ -57,9 +57,9 @@ impl ContentState {
         }
     }
 
-    pub(crate) fn of(&self, index: u64) -> Option<&Content> {
+    pub(crate) fn get(&self, index: u64) -> Option<&Content> {
         if let Self::Read(list) = self {
-            list.of(index)
+            list.get(index)
         } else {
             None
         }
@@ -74,7 +74,7 @@ impl ContentState {
     ) -> Markup {
         let is_unread = entries
             .into_iter()
-            .any(|entry| has_content(entry) && self.of(entry.index.0).is_none());
+            .any(|entry| has_content(entry) && self.get(entry.index.0).is_none());
         let back = at.part("page", at.query.text("page").parse().unwrap_or(0));
 
         html! {
@@ -84,7 +84,7 @@ impl ContentState {
             @if is_unread && at.roles.reads_payloads(&at.tenant) {
                 form.actions method="post" action="/content" data-key=(back) {
                     (html::hidden(
-                        &QueryParams::of("view", &at.view)
+                        &QueryParams::single("view", &at.view)
                             .and("tenant", &at.tenant)
                             .and("back", &back),
                     ))
@@ -103,7 +103,7 @@ impl ContentState {
     ) -> Markup {
         let found: Vec<&Content> = indexes
             .into_iter()
-            .filter_map(|index| self.of(index))
+            .filter_map(|index| self.get(index))
             .collect();
         html! {
             @if let Some(first) = found.first() {

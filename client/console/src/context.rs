@@ -133,7 +133,7 @@ impl RequestContext {
     pub(crate) fn display_names(&self) -> Result<Arc<DisplayNames>> {
         self.console
             .people
-            .of_tenant(&self.tenant, &self.connection().tenant_keys)
+            .for_tenant(&self.tenant, &self.connection().tenant_keys)
     }
 
     pub(crate) fn session(&self, id: &str) -> SessionName {
@@ -160,7 +160,7 @@ impl RequestContext {
     }
 
     pub(crate) fn link(&self, path: &str, name: &str, value: impl fmt::Display) -> String {
-        self.address(path, &QueryParams::of(name, value))
+        self.address(path, &QueryParams::single(name, value))
     }
 
     /// Returns the address that reloads this page's data.

@@ -18,7 +18,7 @@ use crate::{
 /// the field `index`.
 pub(crate) fn button(at: &RequestContext, query: &QueryParams, label: &str) -> Markup {
     // Encoded as one field, because browsers change the line breaks in a field.
-    let fields = QueryParams::of("query", query)
+    let fields = QueryParams::single("query", query)
         .and("tenant", &at.tenant)
         .and("back", at.part("page", 0));
     html! {
@@ -41,7 +41,7 @@ pub(crate) fn how_to_verify(at: &RequestContext, file: &str) -> Markup {
             code { "proofline-verify " (file) " --policy ledger.policy" }
             ", or open both files in proofline-verify.html. Hand the trust policy over separately."
         }
-        div.actions { (button(at, &QueryParams::of("format", "policy"), "Download trust policy")) }
+        div.actions { (button(at, &QueryParams::single("format", "policy"), "Download trust policy")) }
     }
 }
 
@@ -135,7 +135,7 @@ fn audit_choices(at: &RequestContext) -> Result<AuditChoices> {
     );
 
     Ok(AuditChoices {
-        period: Window::from(period).of_tenant(&at.tenant),
+        period: Window::from(period).tenant_query(&at.tenant),
         frameworks: at.query.all("framework"),
         sample: size.map(|size| (size, at.query.text("seed").to_owned())),
         purpose: at.query.text("purpose").to_owned(),

@@ -284,7 +284,8 @@ impl RequestContext {
 
     /// The filter of calls and of sessions. `own` has the fields that only this page has.
     pub(crate) fn filter_form(&self, own: Markup) -> Markup {
-        let kept = QueryParams::of("tenant", &self.tenant).and("exact", self.query.text("exact"));
+        let kept =
+            QueryParams::single("tenant", &self.tenant).and("exact", self.query.text("exact"));
         html! {
             form.fields.filter id="filter" action=(self.path) {
                 (html::hidden(&kept))
@@ -382,7 +383,7 @@ impl TypedPerson {
 
         // An address also stands for the other ids of its row.
         if proofline_client::has_address(typed) {
-            named.extend(names.of_address(typed));
+            named.extend(names.find_by_address(typed));
         }
         Ok(Self {
             typed: typed.to_owned(),
@@ -410,7 +411,7 @@ impl TypedPerson {
             .map(|issuer| (issuer.as_str(), self.typed.as_str()))
             .chain(with_issuer)
         {
-            let spellings = Spellings::of_id(&Redactor::default(), &self.keys, id)
+            let spellings = Spellings::for_id(&Redactor::default(), &self.keys, id)
                 .with_imported(&self.keys, issuer);
             keys.extend(spellings.all().map(|subject| key(issuer, subject)));
         }

@@ -305,11 +305,11 @@ impl RequestContext {
             Dimension::Rule => self.link("/calls", "rule", value),
             Dimension::Resource => self.address(
                 "/lineage",
-                &QueryParams::of("resource", value).and("direction", "up"),
+                &QueryParams::single("resource", value).and("direction", "up"),
             ),
             other => self.address(
                 "/lineage",
-                &QueryParams::of(dimension_name(other), value).and("depth", 1),
+                &QueryParams::single(dimension_name(other), value).and("depth", 1),
             ),
         }
     }
@@ -327,7 +327,7 @@ impl RequestContext {
     pub(crate) fn display_name(&self, issuer: &str, subject: &str) -> Option<String> {
         self.display_names()
             .ok()?
-            .of(issuer, subject)
+            .get(issuer, subject)
             .map(str::to_owned)
     }
 
@@ -494,7 +494,7 @@ impl RequestContext {
 
 /// A short description of an entry.
 pub(crate) fn what(entry: &LogEntry) -> Markup {
-    let described = DecodedEntry::of(entry);
+    let described = DecodedEntry::from_entry(entry);
     let description = if matches!(entry.body, v1::entry_core::Body::Containment(_)) {
         described.what()
     } else {

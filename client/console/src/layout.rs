@@ -239,7 +239,7 @@ fn top(at: &RequestContext, status: &ViewStatus) -> Markup {
             }
             div.bar {
                 form role="search" action="/search" {
-                    (html::hidden(&QueryParams::of("tenant", &at.tenant)))
+                    (html::hidden(&QueryParams::single("tenant", &at.tenant)))
                     input
                         type="search"
                         name="q"
@@ -278,7 +278,7 @@ fn account(at: &RequestContext) -> Markup {
                     ul {
                         @for tenant in &at.roles.tenants {
                             li {
-                                a href={ "/?" (QueryParams::of("tenant", tenant)) } {
+                                a href={ "/?" (QueryParams::single("tenant", tenant)) } {
                                     (text(tenant))
                                 }
                             }

@@ -18,7 +18,7 @@ impl QueryParams {
         )
     }
 
-    pub(crate) fn of(name: &str, value: impl fmt::Display) -> Self {
+    pub(crate) fn single(name: &str, value: impl fmt::Display) -> Self {
         Self::default().and(name, value)
     }
 
@@ -102,7 +102,7 @@ impl QueryParams {
     /// Returns a time in RFC 3339, also one that is given as `24h`. Empty if there is none.
     pub(crate) fn fixed_time(&self, name: &str) -> String {
         let time = self.time(name).ok().flatten();
-        time.map(proofline_verifier::rfc3339_of_nanoseconds)
+        time.map(proofline_verifier::format_rfc3339)
             .unwrap_or_default()
     }
 

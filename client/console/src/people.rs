@@ -63,7 +63,6 @@ impl People {
     }
 
     /// Says which rows were skipped, if any were. Directories list accounts without a name.
-    #[must_use]
     pub fn warning(&self) -> Option<String> {
         let first = self.nameless_lines.first()?;
         let count = self.nameless_lines.len();
@@ -72,7 +71,7 @@ impl People {
         ))
     }
 
-    pub(crate) fn of_tenant(&self, tenant: &str, keys: &TenantKeys) -> Result<Arc<DisplayNames>> {
+    pub(crate) fn for_tenant(&self, tenant: &str, keys: &TenantKeys) -> Result<Arc<DisplayNames>> {
         if self.people.is_empty() {
             return Ok(Arc::default());
         }
@@ -101,7 +100,7 @@ impl DisplayNames {
         let mut names = Self::default();
         for person in people {
             for id in &person.ids {
-                for subject in Spellings::of_id(&redactor, keys, id)
+                for subject in Spellings::for_id(&redactor, keys, id)
                     .with_imported(keys, &person.issuer)
                     .all()
                 {
@@ -124,7 +123,7 @@ impl DisplayNames {
     }
 
     /// Prefers a row that names the issuer to one for any issuer.
-    pub(crate) fn of(&self, issuer: &str, subject: &str) -> Option<&str> {
+    pub(crate) fn get(&self, issuer: &str, subject: &str) -> Option<&str> {
         let rows = self.rows.get(subject)?;
         [issuer, ""]
             .into_iter()
@@ -137,7 +136,7 @@ impl DisplayNames {
     }
 
     /// Returns the other ids of the person with an address, as issuers and subjects.
-    pub(crate) fn of_address(&self, address: &str) -> Vec<(String, String)> {
+    pub(crate) fn find_by_address(&self, address: &str) -> Vec<(String, String)> {
         self.by_address
             .get(&address.to_lowercase())
             .cloned()
@@ -306,7 +305,7 @@ mod tests {
             &[],
         );
         let found = [("okta", "1"), ("entra", "1"), ("entra", "2")]
-            .map(|(issuer, subject)| names.of(issuer, subject));
+            .map(|(issuer, subject)| names.get(issuer, subject));
         assert_eq!(found, [Some("Dana"), Some("Ada"), None]);
     }
 }

@@ -103,9 +103,9 @@ pub(crate) fn form(
             let command = v1::Command {
                 action: Some(action.clone()),
             };
-            QueryParams::of("command", hex::encode(command.encode_to_vec()))
+            QueryParams::single("command", hex::encode(command.encode_to_vec()))
         }
-        None => QueryParams::of("flash", at.query.text("flash")),
+        None => QueryParams::single("flash", at.query.text("flash")),
     };
 
     html! {

@@ -366,7 +366,7 @@ impl LineageTrace {
         html! {
             @if let Some(outcome) = &action.outcome {
                 (words(outcome.report.status())) " " (text(&outcome.report.error_type))
-                @for quantity in Quantities::of_outcome(outcome.report).phrases() {
+                @for quantity in Quantities::from_outcome(outcome.report).phrases() {
                     " "
                     strong { (quantity) }
                 }

@@ -238,7 +238,7 @@ pub(crate) struct ViewHandle {
 pub(crate) struct ViewSubscriber(pub(crate) Arc<ViewHandle>);
 
 impl ViewHandle {
-    pub(crate) fn of<S: Screen>(visit: RequestContext) -> Self {
+    pub(crate) fn open<S: Screen>(visit: RequestContext) -> Self {
         let screen = Arc::<Mutex<S>>::default();
         let (status_sender, status) = watch::channel(ViewStatus::default());
         let (watchers, watchers_receiver) = watch::channel(0);

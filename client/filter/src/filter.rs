@@ -42,7 +42,6 @@ pub(crate) struct Cache {
 
 impl TenantFilter {
     /// Creates a filter with the built-in patterns.
-    #[must_use]
     pub fn new(keys: TenantKeys) -> Self {
         Self {
             keys,
@@ -52,13 +51,11 @@ impl TenantFilter {
     }
 
     /// Replaces the redactor.
-    #[must_use]
     pub fn with_redactor(self, redactor: Redactor) -> Self {
         Self { redactor, ..self }
     }
 
     /// Returns the redactor.
-    #[must_use]
     pub fn redactor(&self) -> &Redactor {
         &self.redactor
     }
@@ -93,7 +90,6 @@ impl TenantFilter {
 
     /// Returns `false` if neither [`Self::filter`] nor [`Self::filter_names_with`] can change an event.
     /// It does not decode the event.
-    #[must_use]
     pub fn may_change(&self, encoded_event: &[u8]) -> bool {
         self.probe().may_change(encoded_event) || proofline_privacy::may_have_digest(encoded_event)
     }
@@ -134,7 +130,7 @@ impl TenantFilter {
         name: &str,
     ) -> Result<Spellings, KeyError> {
         Ok(
-            Spellings::of_id(&self.redactor, &self.pseudonym_keys(tenant)?, name)
+            Spellings::for_id(&self.redactor, &self.pseudonym_keys(tenant)?, name)
                 .with_imported(&self.pseudonym_keys(tenant)?, issuer),
         )
     }

@@ -26,7 +26,6 @@ pub enum KeyError {
         /// The I/O error.
         source: io::Error,
     },
-    /// A key file has a line that is no key, or has no key.
     #[error("{path}, line {line}: expected a key of 64 hex digits; restore the file from a copy")]
     Form {
         /// The file.
@@ -105,8 +104,7 @@ pub struct KeyFile {
 
 impl TenantKeys {
     /// Uses the directory that a profile names in `tenant_keys`, or else `tenant-keys` beside it.
-    #[must_use]
-    pub fn of_profile(profile: &Path) -> Self {
+    pub fn from_profile(profile: &Path) -> Self {
         Self {
             profile: profile.to_owned(),
             own_directory: None,
@@ -116,7 +114,6 @@ impl TenantKeys {
 
     /// Adds a program's own directory. Its `pseudonym.key` is the current key unless there is a
     /// shared one.
-    #[must_use]
     pub fn with_own_directory(self, directory: &Path) -> Self {
         Self {
             own_directory: Some(directory.to_owned()),
@@ -126,16 +123,12 @@ impl TenantKeys {
     }
 
     /// Adds a file with pseudonym keys, which need not exist.
-    #[must_use]
     pub fn with_older_file(mut self, file: &Path) -> Self {
         self.older_files.push(file.to_owned());
         self
     }
 
     /// Reads a file with one key on each line. Returns no keys if it does not exist.
-    ///
-    /// # Errors
-    /// [`KeyError::File`] and [`KeyError::Form`].
     pub fn read_file(path: &Path) -> Result<Vec<PseudonymKey>, KeyError> {
         let text = match read_text(path) {
             Ok(text) => text,
@@ -180,9 +173,6 @@ impl TenantKeys {
     }
 
     /// Creates a file with one new key, unless it exists, and returns the file's first key.
-    ///
-    /// # Errors
-    /// [`KeyError::File`] and [`KeyError::Form`].
     pub fn create_file(path: &Path) -> Result<PseudonymKey, KeyError> {
         match random_key().and_then(|key| write(path, &[key], IfExists::Kept)) {
             Err(source) if source.kind() != io::ErrorKind::AlreadyExists => Err(KeyError::File {
@@ -440,7 +430,7 @@ mod tests {
             format!("origin = 'o'\nendpoints = []\npolicy = 'p'\n{more}"),
         )
         .unwrap();
-        TenantKeys::of_profile(&profile).with_own_directory(&directory.join("own"))
+        TenantKeys::from_profile(&profile).with_own_directory(&directory.join("own"))
     }
 
     #[test]

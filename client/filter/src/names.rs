@@ -30,9 +30,6 @@ type Responses<'a> = &'a dyn Fn(&GetSessionBindingRequest) -> Option<GetSessionB
 impl TenantFilter {
     /// Filters the session ids, agent ids and initiator of an event that has passed
     /// [`Self::filter`], and returns whether it changed. After an error the event is unchanged.
-    ///
-    /// # Errors
-    /// [`NameError`].
     pub fn filter_names_with(
         &self,
         collector_id: &str,

@@ -13,20 +13,18 @@ pub struct Spellings {
 impl Spellings {
     /// Returns the spellings of an id, such as a subject or a session id. `keys` start with the
     /// current one.
-    #[must_use]
-    pub fn of_id(redactor: &Redactor, keys: &[PseudonymKey], id: &str) -> Self {
-        Self::of(redactor, keys, id, |filter| filter.id(id).into_owned())
+    pub fn for_id(redactor: &Redactor, keys: &[PseudonymKey], id: &str) -> Self {
+        Self::build(redactor, keys, id, |filter| filter.id(id).into_owned())
     }
 
     /// Returns the spellings of any other text, such as a resource's URI.
-    #[must_use]
-    pub fn of_text(redactor: &Redactor, keys: &[PseudonymKey], text: &str) -> Self {
-        Self::of(redactor, keys, text, |filter| {
+    pub fn for_text(redactor: &Redactor, keys: &[PseudonymKey], text: &str) -> Self {
+        Self::build(redactor, keys, text, |filter| {
             filter.text(text).into_owned()
         })
     }
 
-    fn of(
+    fn build(
         redactor: &Redactor,
         keys: &[PseudonymKey],
         clear: &str,
@@ -45,7 +43,6 @@ impl Spellings {
     }
 
     /// Adds the pseudonyms that imports give to this user of an issuer.
-    #[must_use]
     pub fn with_imported(mut self, keys: &[PseudonymKey], issuer: &str) -> Self {
         for key in keys {
             self.add(key.subject(issuer, &self.clear));
@@ -54,19 +51,16 @@ impl Spellings {
     }
 
     /// Returns the name as it was given.
-    #[must_use]
     pub fn clear(&self) -> &str {
         &self.clear
     }
 
     /// Returns the name as the filter writes it now.
-    #[must_use]
     pub fn current(&self) -> &str {
         self.pseudonymous.first().unwrap_or(&self.clear)
     }
 
     /// Returns the spellings that hide the name, the current one first.
-    #[must_use]
     pub fn pseudonymous(&self) -> &[String] {
         &self.pseudonymous
     }

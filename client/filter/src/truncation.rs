@@ -81,7 +81,6 @@ pub enum ExceededLimit {
 }
 
 /// Returns the size limit for which the ledger would reject an event.
-#[must_use]
 pub fn exceeded_limit(event: &v1::Event) -> Option<ExceededLimit> {
     let encoded = event.encode_to_vec();
     if encoded.len() > EVENT_BYTES_MAX {
@@ -114,7 +113,6 @@ fn may_have_long_list(encoded: &[u8]) -> bool {
 /// A text that was cut ends with `[cut from N bytes]`, and a list with the value `[cut: N more]`.
 /// In a list of resources that value has the highest classification and environment of those that
 /// it replaces, their tags, and the system `[cut]`.
-#[must_use]
 pub fn truncate_event(event: v1::Event) -> v1::Event {
     if exceeded_limit(&event).is_none() {
         return event;

@@ -115,7 +115,7 @@ impl Batch {
     /// Adds the next entry. One that belongs to no tenant of the feed changes nothing.
     pub fn add(&mut self, entry: &LogEntry) {
         self.entries += 1;
-        let keys = EntryKeys::of(entry);
+        let keys = EntryKeys::from_entry(entry);
         let command = command_of(entry);
 
         let tenant = match (&entry.event, &command) {
@@ -276,7 +276,7 @@ impl TenantBatch {
         }
 
         let session = NameKind::Key(Dimension::Session);
-        if let Some((id, part)) = Part::of(entry) {
+        if let Some((id, part)) = Part::from_entry(entry) {
             self.named(session, &id);
             self.call_parts.push((id, part));
         }
@@ -388,7 +388,7 @@ impl SessionChange {
 }
 
 fn answer(command: &Action) -> Option<(u64, Answer)> {
-    let (intent_index, answer) = ApprovalAnswer::of(command)?;
+    let (intent_index, answer) = ApprovalAnswer::from_command(command)?;
     let answer = match answer {
         ApprovalAnswer::Approved => Answer::Approved,
         ApprovalAnswer::Confirmed => Answer::Confirmed,

@@ -390,7 +390,7 @@ async fn is_prefix(head: &Head, trusted: &TrustedLogs, connection: &Connection) 
     };
     let path = match connection
         .client
-        .of_log(log)
+        .for_log(log)
         .send(&request)
         .await
         .map_err(anyhow::Error::from)

@@ -58,7 +58,6 @@ pub enum CertificateUsage {
 
 impl Validity {
     /// Valid from now for the given number of days.
-    #[must_use]
     pub fn days(days: u32) -> Self {
         let now = OffsetDateTime::now_utc();
         // Allows for clock skew.
@@ -69,7 +68,6 @@ impl Validity {
     }
 
     /// Valid from now for the lifetime of a development certificate.
-    #[must_use]
     pub fn development() -> Self {
         let now = OffsetDateTime::now_utc();
         Self {
@@ -79,7 +77,6 @@ impl Validity {
     }
 
     /// Expired long ago.
-    #[must_use]
     pub fn expired() -> Self {
         Self {
             from: date_time_ymd(2020, 1, 1),
@@ -155,13 +152,11 @@ impl Authority {
     }
 
     /// Returns the root certificate.
-    #[must_use]
     pub fn pem(&self) -> &str {
         &self.pem
     }
 
     /// Returns the root's private key.
-    #[must_use]
     pub fn key_pem(&self) -> &str {
         &self.key
     }
@@ -334,9 +329,6 @@ impl IssuedCertificate {
 }
 
 /// Writes a file that only its owner may read, replacing any existing file.
-///
-/// # Errors
-/// When it cannot be written.
 pub fn write_private(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
     proofline_util::durable::write_secret_file(
         path,

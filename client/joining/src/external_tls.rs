@@ -67,19 +67,16 @@ impl TlsDirectory {
     }
 
     /// Returns the file of the certificate and its intermediates.
-    #[must_use]
     pub fn certificate(&self) -> PathBuf {
         self.0.join("tls.crt")
     }
 
     /// Returns the file of the private key.
-    #[must_use]
     pub fn key(&self) -> PathBuf {
         self.0.join("tls.key")
     }
 
     /// Returns the file of the roots.
-    #[must_use]
     pub fn roots(&self) -> PathBuf {
         self.0.join("ca.crt")
     }

@@ -17,8 +17,7 @@ pub struct Fingerprint(String);
 
 impl Fingerprint {
     /// Computes the fingerprint of bytes.
-    #[must_use]
-    pub fn of(bytes: &[u8]) -> Self {
+    pub fn from_bytes(bytes: &[u8]) -> Self {
         let digest = Sha256::digest(bytes);
         let bits = digest
             .iter()
@@ -65,7 +64,7 @@ impl FromStr for Fingerprint {
         ensure!(
             letters.len() == LETTERS,
             "a fingerprint has {LETTERS} letters and digits, as in {}",
-            Self::of(b"")
+            Self::from_bytes(b"")
         );
         Ok(Self(letters))
     }
@@ -80,7 +79,7 @@ mod tests {
 
     #[test]
     fn fingerprint_parses_in_any_typed_form() {
-        let fingerprint = Fingerprint::of(b"answer");
+        let fingerprint = Fingerprint::from_bytes(b"answer");
         let text = fingerprint.to_string();
         assert_eq!((text.len(), text.matches('-').count()), (19, 3), "{text}");
         for typed in [
@@ -91,7 +90,7 @@ mod tests {
         ] {
             assert_eq!(typed.parse::<Fingerprint>().unwrap(), fingerprint);
         }
-        assert_ne!(Fingerprint::of(b"other"), fingerprint);
+        assert_ne!(Fingerprint::from_bytes(b"other"), fingerprint);
         assert_error("abcd-efgh".parse::<Fingerprint>(), "letters and digits");
     }
 }

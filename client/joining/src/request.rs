@@ -92,7 +92,6 @@ pub enum RequestedIdentity {
 
 impl RequestedIdentity {
     /// Returns the names and addresses at which it serves.
-    #[must_use]
     pub fn hosts(&self) -> Vec<String> {
         match self {
             Self::Node { host, aliases, .. } => [std::slice::from_ref(host), aliases].concat(),
@@ -102,7 +101,6 @@ impl RequestedIdentity {
     }
 
     /// Returns whether it has a signing key.
-    #[must_use]
     pub fn signs(&self) -> bool {
         !matches!(self, Self::Person { signs, .. } if signs.is_empty())
     }
@@ -199,27 +197,23 @@ pub struct KeyFiles<'a> {
 
 impl KeyFiles<'_> {
     /// Returns the path of the TLS key for client connections.
-    #[must_use]
     pub fn tls(&self) -> std::path::PathBuf {
         self.directory.join(format!("{}.tls-key.pem", self.name))
     }
 
     /// Returns the path of a node's TLS key for peer connections.
-    #[must_use]
     pub fn peer_tls(&self) -> std::path::PathBuf {
         self.directory
             .join(format!("{}.peer-tls-key.pem", self.name))
     }
 
     /// Returns the path of the signing key.
-    #[must_use]
     pub fn signing(&self) -> std::path::PathBuf {
         self.directory
             .join(format!("{}.signing-key.pem", self.name))
     }
 
     /// Returns the file of the log key.
-    #[must_use]
     pub fn log(&self) -> std::path::PathBuf {
         self.directory.join("log.signing-key.pem")
     }
@@ -355,11 +349,10 @@ impl JoinRequest {
 
     /// Returns the fingerprint that both parties compare. It covers the name, the requested
     /// identity and the keys, but nothing added later.
-    #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         let json = serde_json::to_vec(&self.original())
             .expect("a request has only strings, numbers, flags and lists");
-        Fingerprint::of(&json)
+        Fingerprint::from_bytes(&json)
     }
 
     /// Returns the public keys that its certificates are for.
@@ -394,7 +387,6 @@ impl JoinRequest {
     }
 
     /// Describes the request in one line.
-    #[must_use]
     pub fn summary(&self) -> String {
         let identity = self.describe_identity();
         match self.external() {

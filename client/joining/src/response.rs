@@ -65,7 +65,6 @@ pub struct JoinResponse {
 
 impl JoinResponse {
     /// Creates a response.
-    #[must_use]
     pub fn new(
         name: String,
         wants: RequestedIdentity,
@@ -121,6 +120,6 @@ impl JoinResponse {
 
     /// Covers the content, not the file's formatting.
     fn fingerprint(&self) -> Result<Fingerprint> {
-        Ok(Fingerprint::of(&serde_json::to_vec(self)?))
+        Ok(Fingerprint::from_bytes(&serde_json::to_vec(self)?))
     }
 }

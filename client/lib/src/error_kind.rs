@@ -45,8 +45,6 @@ impl ErrorKind {
 }
 
 /// Returns whether an error comes from something that a later release wrote.
-#[doc(hidden)]
-#[must_use]
 pub fn is_later_release(error: &(dyn Error + 'static)) -> bool {
     iter::successors(Some(error), |cause| (*cause).source()).any(|cause| {
         // An I/O error does not give what it wraps as its source.

@@ -26,7 +26,6 @@ pub use content::{
     AUTOMATIC_PROMPT, Content, ContentError, ContentLimits, ContentPolicy, ContentQueue,
     ContentStats, QueueMark, RESULT_BYTES_MAX, owner_tags,
 };
-#[doc(hidden)]
 pub use content::{RecordId, SealedStore, SealingKey};
 pub use journal::{JournalError, SourceOffset};
 pub use lane::{

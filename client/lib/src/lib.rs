@@ -28,7 +28,7 @@
 //! - To renew certificates: a client does so automatically, see [`Client::renew_certificate`].
 //!   [`Client::publish_certificates`] uploads renewed ones to the nodes.
 //! - After a log has ended: [`Client::learn_logs`] returns the origin to sign for, and
-//!   [`Client::of_log`] reads an earlier log.
+//!   [`Client::for_log`] reads an earlier log.
 //! - To handle an error: [`OperationError::kind`] returns its category, for any operation.
 
 #![cfg_attr(

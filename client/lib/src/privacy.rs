@@ -46,7 +46,6 @@ pub enum PrivacyError {
 
 impl PrivacyError {
     /// Returns whether a retry may succeed.
-    #[must_use]
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::Call(call) if call.is_retryable())
     }
@@ -67,16 +66,14 @@ impl Privacy {
     /// Creates a filter with the keys of the client's profile. `own_directory` is the program's
     /// own: it may hold an older `pseudonym.key`, and takes new keys if the profile's directory is
     /// read-only.
-    #[must_use]
     pub fn new(client: &Client, own_directory: &Path) -> Self {
         Self::with_keys(
             client,
-            TenantKeys::of_profile(client.profile_path()).with_own_directory(own_directory),
+            TenantKeys::from_profile(client.profile_path()).with_own_directory(own_directory),
         )
     }
 
     /// Creates a filter with the given keys.
-    #[must_use]
     pub fn with_keys(client: &Client, keys: TenantKeys) -> Self {
         Self {
             client: client.clone(),
@@ -86,7 +83,6 @@ impl Privacy {
     }
 
     /// Replaces the redactor.
-    #[must_use]
     pub fn with_redactor(self, redactor: Redactor) -> Self {
         Self {
             filter: self.filter.with_redactor(redactor),
@@ -110,9 +106,6 @@ impl Privacy {
 
     /// Asks the ledger once if this program has no pseudonym key, because it may then have to create
     /// one. Call it before [`TenantFilter::filter`].
-    ///
-    /// # Errors
-    /// As [`Self::fetch_key_list`].
     pub async fn prepare_keys(&self, collector_id: &str, tenant: &str) -> Result<(), PrivacyError> {
         if self.has_checked_keys() || self.has_pseudonym_key(tenant)? {
             return Ok(());
@@ -175,9 +168,6 @@ impl Privacy {
 
 impl Client {
     /// Returns what a session is bound to.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn session_binding(
         &self,
         request: &v1::GetSessionBindingRequest,

@@ -50,7 +50,9 @@ impl UnknownEntry<'_> {
     pub fn stamp(&self) -> Value {
         let committed = self.core.committed_unix_ns;
         stamp(
-            (self.origin, self.core.index, 0),
+            self.origin,
+            self.core.index,
+            0,
             self.leaf,
             committed,
             committed,
@@ -67,7 +69,9 @@ impl UnknownEntry<'_> {
 }
 
 fn stamp(
-    (origin, index, line): (&str, u64, usize),
+    origin: &str,
+    index: u64,
+    line: usize,
     leaf: LogHash,
     happened_unix_ns: u64,
     committed_unix_ns: u64,
@@ -101,7 +105,9 @@ impl OcsfEntry<'_> {
             .filter(|unix_ns| *unix_ns > 0)
             .unwrap_or(*committed_unix_ns);
         stamp(
-            (self.origin, index.0, line),
+            self.origin,
+            index.0,
+            line,
             self.leaf,
             happened,
             *committed_unix_ns,
@@ -111,11 +117,11 @@ impl OcsfEntry<'_> {
     /// Returns the events. Their number and order must stay as they are: `log tail --out` resumes
     /// by counting them.
     pub fn events(&self) -> Vec<Value> {
-        let described = DecodedEntry::of(self.entry);
+        let described = DecodedEntry::from_entry(self.entry);
         let mut events = match (&self.entry.event, &self.entry.body) {
-            (Some(event), _) => self.of_event(event, &described),
+            (Some(event), _) => self.event_records(event, &described),
             (None, Body::Containment(change)) => vec![containment(change)],
-            (None, body) => vec![of_ledger(body, &described)],
+            (None, body) => vec![ledger_record(body, &described)],
         };
         for (line, event) in events.iter_mut().enumerate() {
             add(event, self.stamp(line));
@@ -124,7 +130,7 @@ impl OcsfEntry<'_> {
         events
     }
 
-    fn of_event(&self, event: &v1::Event, described: &DecodedEntry) -> Vec<Value> {
+    fn event_records(&self, event: &v1::Event, described: &DecodedEntry) -> Vec<Value> {
         let decision = self.entry.decision.clone().unwrap_or_default();
         let collector = match &self.entry.body {
             Body::Event(recorded) => collector(recorded.at.as_ref()),
@@ -353,7 +359,7 @@ fn containment(change: &v1::Containment) -> Value {
 }
 
 /// Everything else is an activity at the ledger's own API.
-fn of_ledger(body: &Body, described: &DecodedEntry) -> Value {
+fn ledger_record(body: &Body, described: &DecodedEntry) -> Value {
     let failed = |severity: v1::Severity, code: &str| json!({ "severity_id": severity as i32, "status_id": FAILURE, "status_code": code });
     let from = |collector: &str| json!({ "src_endpoint": { "svc_name": collector } });
 

@@ -42,7 +42,6 @@ impl Claims {
     }
 
     /// Returns a claim by its name, or by a JSON pointer such as `/kubernetes.io/namespace`.
-    #[must_use]
     pub fn get(&self, name: &str) -> Option<&Value> {
         let nested = || {
             let (outer, inner) = name.strip_prefix('/')?.split_once('/')?;
@@ -56,21 +55,16 @@ impl Claims {
     }
 
     /// Returns a claim that is a text, and not empty.
-    #[must_use]
     pub fn text(&self, name: &str) -> Option<&str> {
         self.get(name)?.as_str().filter(|text| !text.is_empty())
     }
 
     /// Returns a claim that is a time, in seconds since 1970.
-    #[must_use]
     pub fn time(&self, name: &str) -> Option<f64> {
         self.get(name)?.as_f64()
     }
 
     /// Returns the values by which a claim may admit somebody.
-    ///
-    /// # Errors
-    /// [`ClaimError`].
     pub fn values(&self, name: &str) -> Result<Vec<String>, ClaimError> {
         let Some(claim) = self.get(name) else {
             let is_left_out = self
@@ -116,7 +110,6 @@ impl Claims {
         only.ok_or_else(|| ClaimError::Missing(name.to_owned()))
     }
 
-    #[must_use]
     pub fn has_audience(&self, audience: &str) -> bool {
         self.values("aud")
             .is_ok_and(|values| values.iter().any(|value| value == audience))

@@ -68,7 +68,6 @@ pub struct Tokens {
 
 impl Tokens {
     /// Returns for how many seconds the access token is valid. Some providers send that as text.
-    #[must_use]
     pub fn expires_in_s(&self) -> Option<f64> {
         let seconds = self.expires_in.as_ref()?;
         seconds.as_f64().or_else(|| seconds.as_str()?.parse().ok())
@@ -98,7 +97,6 @@ pub(crate) fn secure_url(address: &str) -> Result<Url> {
 
 impl Provider {
     /// `ca_file` replaces the system's roots.
-    #[must_use]
     pub fn new(issuer: &str, ca_file: Option<&Path>) -> Self {
         Self {
             issuer: issuer.to_owned(),
@@ -107,7 +105,6 @@ impl Provider {
         }
     }
 
-    #[must_use]
     pub fn issuer(&self) -> &str {
         &self.issuer
     }

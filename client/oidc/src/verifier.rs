@@ -59,18 +59,15 @@ impl Verifier {
         })
     }
 
-    #[must_use]
     pub fn provider(&self) -> &Provider {
         &self.provider
     }
 
-    #[must_use]
     pub fn is_spiffe(&self) -> bool {
         self.provider.issuer().starts_with(SPIFFE)
     }
 
     /// Returns whether claims name this issuer. Those of SPIFFE have the trust domain in `sub`.
-    #[must_use]
     pub fn is_named_in(&self, claims: &Claims) -> bool {
         let issuer = self.provider.issuer();
         if self.is_spiffe() {
@@ -85,9 +82,6 @@ impl Verifier {
     }
 
     /// Verifies a token that somebody presents.
-    ///
-    /// # Errors
-    /// [`TokenError`].
     pub async fn verify(&self, token: &str, audience: &str) -> Result<Claims, TokenError> {
         let signed = SignedToken::parse(token)?;
         signed.verify(&self.keys.find(signed.key_id()).await?)?;

@@ -333,9 +333,6 @@ fn vantage<'de, D: Deserializer<'de>>(from: D) -> Result<v1::Vantage, D::Error> 
 
 impl Config {
     /// Reads a configuration. Paths in it are relative to its file.
-    ///
-    /// # Errors
-    /// [`ConfigError`].
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let config = Self::parse(path, &read(path)?)?;
 
@@ -365,9 +362,6 @@ impl Config {
     }
 
     /// Like [`Self::load`], but a faulty caller is no error: the running relay disables it.
-    ///
-    /// # Errors
-    /// [`ConfigError`].
     pub fn load_with_faulty_callers(path: &Path) -> Result<Self, ConfigError> {
         let tables = CallerTables::split(path, &read(path)?);
         Ok(Self {
@@ -435,7 +429,7 @@ impl Config {
             resolve_keys(&mut identity.keys, directory);
         }
 
-        let relay_paths = RelayPaths::of(self);
+        let relay_paths = RelayPaths::from_config(self);
         for tenant in &mut self.tenants {
             tenant.activated_tool_maps = self.activated_tool_maps;
             tenant.relay_paths = relay_paths.clone();

@@ -62,7 +62,7 @@ impl TokenIssuer {
 
         match recipient {
             TokenRecipient::Nobody => None,
-            _ if recipient != TokenRecipient::of_server(&tool.server_id) => {
+            _ if recipient != TokenRecipient::for_server(&tool.server_id) => {
                 Some(Err(FOR_PROXY.to_owned()))
             }
             _ => Some(self.request_under(policy, maps, event)),

@@ -286,7 +286,7 @@ impl Recorder {
         update.commit().await?;
         self.storage.store.write(writes).await?;
 
-        self.queue.note_queued(&events);
+        self.queue.mark_queued(&events);
         Ok(commitments)
     }
 }

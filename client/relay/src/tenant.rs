@@ -259,7 +259,7 @@ impl Tenant {
         let progress = Arc::clone(queue.progress());
         tasks.spawn(
             "telemetry",
-            telemetry.run(progress, move |events| queue.note_queued(events)),
+            telemetry.run(progress, move |events| queue.mark_queued(events)),
         );
 
         tasks.spawn_graceful(

@@ -45,7 +45,7 @@ pub enum Reach {
 }
 
 impl Reach {
-    pub(crate) fn of(attempt: &Call) -> Self {
+    pub(crate) fn from_call(attempt: &Call) -> Self {
         let is_refused = attempt
             .ends
             .iter()
@@ -62,7 +62,7 @@ impl Reach {
 impl Action<'_> {
     pub fn reach(&self) -> Reach {
         match self.call {
-            Some(call) => Reach::of(call),
+            Some(call) => Reach::from_call(call),
             None if was_blocked(self.entry) => Reach::Blocked,
             None => Reach::Reached,
         }
@@ -75,7 +75,7 @@ impl Action<'_> {
 
     /// Returns its label, which for a report is the state of its call.
     pub fn state(&self) -> Option<State> {
-        State::of_entry(self.entry, self.call, now_ns())
+        State::from_entry(self.entry, self.call, now_ns())
     }
 
     /// Returns whether the ledger has not let it run.

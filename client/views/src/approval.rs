@@ -245,7 +245,7 @@ impl Approval {
         };
 
         let prompts = Prompts::load(&entries, std::slice::from_ref(intent), connection).await?;
-        let prompt = Vec::from_iter(prompts.of(intent).cloned());
+        let prompt = Vec::from_iter(prompts.for_call(intent).cloned());
         let mut contents =
             content::read_if_possible(&prompt, &prompts, call::PURPOSE, connection).await?;
         self.prompt = contents.0.pop();

@@ -66,13 +66,13 @@ pub async fn status(connection: &Connection) -> Result<WithBasis<ClusterStatus>>
         earlier = std::mem::replace(&mut status, later).nodes;
     }
 
-    let health = ClusterHealth::of(&status, &earlier);
+    let health = ClusterHealth::from_status(&status, &earlier);
     let diverged = if let ClusterHealth::Diverged(divergence) = &health {
         divergence.pairs()
     } else {
         Vec::new()
     };
-    let ending = CertificateExpiry::of(&status.nodes, now_ns() / SECOND_NS);
+    let ending = CertificateExpiry::soonest(&status.nodes, now_ns() / SECOND_NS);
     let mut warnings = clients::warnings(&status.clients, now_ns() / SECOND_NS);
     // A node of an earlier release answers without the clients, while the others count them.
     let is_named = |kind: &str| kind == clients::AT_RISK && !status.clients.is_empty();
@@ -281,7 +281,7 @@ pub struct CertificateExpiry {
 impl CertificateExpiry {
     /// Lists each once, the earliest first, even if several nodes report it or one node uses what
     /// others store for it.
-    fn of(nodes: &[v1::NodeStatus], now_s: u64) -> BTreeSet<Self> {
+    fn soonest(nodes: &[v1::NodeStatus], now_s: u64) -> BTreeSet<Self> {
         let all = || nodes.iter().flat_map(|node| &node.ending);
         let is_used = |kept: &v1::EndingCertificate| {
             all().any(|other| {
@@ -331,7 +331,7 @@ pub enum ClusterHealth {
 
 impl ClusterHealth {
     /// `earlier` is the previous status, if it was fetched twice.
-    fn of(status: &v1::ClusterStatusResponse, earlier: &[v1::NodeStatus]) -> Self {
+    fn from_status(status: &v1::ClusterStatusResponse, earlier: &[v1::NodeStatus]) -> Self {
         if let Some(divergence) = Divergence::find(&status.nodes, earlier) {
             return Self::Diverged(divergence);
         }
@@ -402,7 +402,7 @@ mod tests {
     }
 
     fn health(nodes: Vec<v1::NodeStatus>) -> ClusterHealth {
-        ClusterHealth::of(
+        ClusterHealth::from_status(
             &v1::ClusterStatusResponse {
                 leader_id: 1,
                 nodes,
@@ -486,7 +486,7 @@ mod tests {
             ending,
             ..Default::default()
         });
-        let told: Vec<_> = CertificateExpiry::of(&nodes, 100)
+        let told: Vec<_> = CertificateExpiry::soonest(&nodes, 100)
             .iter()
             .map(CertificateExpiry::in_words)
             .collect();

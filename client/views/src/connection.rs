@@ -117,7 +117,7 @@ impl Connection {
         let (client, last_node) = LastNodeCache::begin(client, &path);
 
         let tenant_keys =
-            TenantKeys::of_profile(&path).with_own_directory(&path.with_file_name("journals"));
+            TenantKeys::from_profile(&path).with_own_directory(&path.with_file_name("journals"));
         Ok(Self {
             profile,
             client,
@@ -240,7 +240,7 @@ impl Connection {
             log <= newest,
             "there is no log {log}: the newest is log {newest}"
         );
-        Ok(self.client.of_log(log))
+        Ok(self.client.for_log(log))
     }
 
     /// Returns whether the profile is the administrator's of a development cluster. That takes the
@@ -318,7 +318,7 @@ impl Connection {
                     since_unix_ns,
                     list_rejections: false,
                 };
-                let counts = client.of_log(log).send(&request).await?.counts;
+                let counts = client.for_log(log).send(&request).await?.counts;
 
                 for (sum, count) in sums
                     .iter_mut()
@@ -415,7 +415,7 @@ impl Connection {
     pub fn held_checkpoints(&self) -> Result<Vec<Vec<u8>>> {
         Ok(self
             .held
-            .of_ledger(&self.profile.origin)?
+            .for_ledger(&self.profile.origin)?
             .into_iter()
             .map(String::into_bytes)
             .collect())

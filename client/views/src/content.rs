@@ -145,7 +145,7 @@ pub struct ContentList(pub Vec<Content>);
 
 impl ContentList {
     /// Returns the content of an entry.
-    pub fn of(&self, index: u64) -> Option<&Content> {
+    pub fn get(&self, index: u64) -> Option<&Content> {
         self.0
             .get(self.0.partition_point(|content| content.index.0 < index))
             .filter(|content| content.index.0 == index)
@@ -162,7 +162,7 @@ pub fn has_content(entry: &LogEntry) -> bool {
         event
             .payloads
             .iter()
-            .any(|payload| ContentKind::of(event, payload).is_some())
+            .any(|payload| ContentKind::from_event(event, payload).is_some())
     })
 }
 
@@ -244,7 +244,7 @@ impl Prompts {
     /// Returns the prompt that a call names, or else the last one before it in its session.
     /// Telemetry may report a prompt after its calls, so the collector's clock decides before the
     /// order in the log.
-    pub fn of(&self, call: &LogEntry) -> Option<&LogEntry> {
+    pub fn for_call(&self, call: &LogEntry) -> Option<&LogEntry> {
         let named = cause(call).and_then(|id| self.entries.get(self.by_event_id.get(id)?));
         let own = || {
             self.entries
@@ -296,7 +296,7 @@ pub async fn read(
     let linked_prompts = entries
         .iter()
         .filter(is_call)
-        .filter_map(|call| prompts.of(call));
+        .filter_map(|call| prompts.for_call(call));
     let all: BTreeMap<_, _> = entries
         .iter()
         .chain(linked_prompts)
@@ -320,7 +320,9 @@ pub async fn read(
 
     let content = |item: ContentItem| {
         let entry = all.get(&item.index).copied();
-        let prompt = entry.filter(is_call).and_then(|call| prompts.of(call));
+        let prompt = entry
+            .filter(is_call)
+            .and_then(|call| prompts.for_call(call));
         Content::new(
             item,
             entry.and_then(|entry| entry.event.as_ref()),

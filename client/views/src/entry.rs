@@ -58,7 +58,7 @@ impl DecodedEntry {
     }
 
     /// Converts a parsed entry in order to describe it. Its position in a session is left out.
-    pub fn of(entry: &LogEntry) -> Self {
+    pub fn from_entry(entry: &LogEntry) -> Self {
         let core = v1::EntryCore {
             tenant_id: String::new(),
             index: entry.index.0,
@@ -319,7 +319,7 @@ pub fn command_of(entry: &LogEntry) -> Option<v1::command::Action> {
 
 /// Returns who signed the command in an entry.
 pub fn operator_decision(entry: &LogEntry) -> Option<v1::OperatorDecision> {
-    v1::OperatorDecision::of(entry.index.0, entry.committed_unix_ns, &entry.body)
+    v1::OperatorDecision::new(entry.index.0, entry.committed_unix_ns, &entry.body)
 }
 
 /// Reads who signed a command of an ended log, which the lists of its successor name only by its
@@ -371,7 +371,7 @@ impl TenantStream {
             from_index,
         };
         let log = logs::log_of(from_index);
-        let client = connection.client.of_log(log);
+        let client = connection.client.for_log(log);
         let responses = client.send(&request).await?;
 
         Ok(Self {

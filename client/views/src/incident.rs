@@ -152,7 +152,8 @@ pub async fn scope(
     query.question = query
         .question
         .map(|it| period.query(it.starts.clone(), it.direction(), it.depth));
-    let mut reach = IncidentReach::of(incidents.containments_of(id, &all.containments));
+    let mut reach =
+        IncidentReach::from_containments(incidents.containments_of(id, &all.containments));
     let radius = lineage::blast_radius_of(query.clone(), &window.purpose, connection, |entry| {
         reach.add(entry)
     })
@@ -212,7 +213,7 @@ pub fn is_changed_by(entry: &LogEntry) -> bool {
 }
 
 impl IncidentReach {
-    pub fn of<'a>(containments: impl IntoIterator<Item = &'a Containment>) -> Self {
+    pub fn from_containments<'a>(containments: impl IntoIterator<Item = &'a Containment>) -> Self {
         let (ids, beginnings): (_, Vec<_>) = containments
             .into_iter()
             .map(|it| (it.containment_id, it.began_unix_ns))

@@ -136,7 +136,6 @@ pub async fn read_answers(
 }
 
 /// Returns the walk that follows a query through everything but stored data.
-#[must_use]
 pub fn walk_of(question: v1::LineageQuestion) -> v1::WalkQuery {
     v1::WalkQuery {
         question: Some(question),
@@ -396,7 +395,7 @@ pub(crate) async fn listed_entries(
     let starts: BTreeSet<_> = query.starts.iter().cloned().collect();
     entries.retain(|entry| {
         query.contains(entry.index)
-            && (starts.is_empty() || !EntryKeys::of(entry).carried.is_disjoint(&starts))
+            && (starts.is_empty() || !EntryKeys::from_entry(entry).carried.is_disjoint(&starts))
     });
     Ok((entries, result))
 }
@@ -525,7 +524,7 @@ impl BlastRadiusBuilder {
     }
 
     fn add_entry(&mut self, entry: &LogEntry) {
-        let keys = EntryKeys::of(entry);
+        let keys = EntryKeys::from_entry(entry);
         self.named.extend(keys.carried.iter().cloned());
         self.tally.add(entry);
         self.attempts.add(entry, &keys);

@@ -173,7 +173,7 @@ pub fn credential_digest(tenant: &str, id: &str, connection: &Connection) -> Opt
         return None;
     }
     let key = connection.tenant_keys.digest_key(tenant).ok()??;
-    Some(digest::of_credential(&key, id))
+    Some(digest::credential_digest(&key, id))
 }
 
 /// Returns the [`credential_digest`], unless the node reports that no entry has it.
@@ -229,7 +229,7 @@ pub async fn session_filter(
             ));
         }
 
-        let spellings = Spellings::of_id(&Redactor::default(), &keys, typed);
+        let spellings = Spellings::for_id(&Redactor::default(), &keys, typed);
         let spellings = issuers.iter().fold(spellings, |spellings, issuer| {
             spellings.with_imported(&keys, issuer)
         });
@@ -321,7 +321,7 @@ fn spell(dimension: Dimension, typed: &str, keys: &[PseudonymKey]) -> Vec<String
     match dimension {
         Dimension::Principal => {
             let (issuer, subject) = typed.split_once(' ').unwrap_or(("", typed));
-            let spellings = Spellings::of_id(&redactor, keys, subject);
+            let spellings = Spellings::for_id(&redactor, keys, subject);
             let spellings = if spellings.pseudonymous().is_empty() {
                 spellings
             } else {
@@ -337,11 +337,11 @@ fn spell(dimension: Dimension, typed: &str, keys: &[PseudonymKey]) -> Vec<String
         | Dimension::ParentSession
         | Dimension::Agent
         | Dimension::Credential
-        | Dimension::Server => Spellings::of_id(&redactor, keys, typed)
+        | Dimension::Server => Spellings::for_id(&redactor, keys, typed)
             .pseudonymous()
             .to_vec(),
         Dimension::Resource | Dimension::System | Dimension::Tool => {
-            Spellings::of_text(&redactor, keys, typed)
+            Spellings::for_text(&redactor, keys, typed)
                 .pseudonymous()
                 .to_vec()
         }

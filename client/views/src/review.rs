@@ -82,7 +82,7 @@ pub struct ApprovalAnswer {
 
 impl ApprovalAnswer {
     /// Finds the answers of a call among some entries.
-    pub fn of_call<'a>(call: &Call, entries: impl IntoIterator<Item = &'a LogEntry>) -> Vec<Self> {
+    pub fn for_call<'a>(call: &Call, entries: impl IntoIterator<Item = &'a LogEntry>) -> Vec<Self> {
         let read = |entry: &LogEntry| {
             let answer = call.answers.iter().find(|it| it.index == entry.index.0)?;
             Some(Self {
@@ -146,7 +146,7 @@ pub async fn action(
     // it needs a proof of its own.
     let inherited = linked
         .iter()
-        .find_map(|call| prompts.of(call))
+        .find_map(|call| prompts.for_call(call))
         .filter(|prompt| entries.iter().all(|entry| entry.index != prompt.index));
     if let Some(prompt) = inherited {
         let proven = crate::entry::verified(prompt.index.0, connection).await?;
@@ -194,7 +194,7 @@ pub async fn action(
     let call = calls
         .containing(index)
         .or(decision_index.and_then(|it| calls.containing(it.0)));
-    let mut approvals = call.map_or_else(Vec::new, |it| ApprovalAnswer::of_call(it, &commands));
+    let mut approvals = call.map_or_else(Vec::new, |it| ApprovalAnswer::for_call(it, &commands));
     if let Some(scope) = decided
         .as_ref()
         .and_then(model::call::relations)
@@ -217,7 +217,7 @@ pub async fn action(
         basis: summary.basis(),
         value: ActionExplanation {
             links,
-            state: call.map(|it| State::of_call(it, now_ns()).name()),
+            state: call.map(|it| State::from_call(it, now_ns()).name()),
             model: call.map_or("", Call::model).to_owned(),
             absent,
             content,
@@ -254,7 +254,7 @@ async fn answers_to(
     let (entries, _) = lineage::entries(vec![key], &window, connection).await?;
     let calls = WholeCalls::from(&Calls::from_iter(&entries));
     let call = calls.containing(request);
-    Ok(call.map_or_else(Vec::new, |it| ApprovalAnswer::of_call(it, &entries)))
+    Ok(call.map_or_else(Vec::new, |it| ApprovalAnswer::for_call(it, &entries)))
 }
 
 /// Returns the entries of a chain's action and outcome.

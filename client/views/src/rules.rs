@@ -286,10 +286,10 @@ impl RuleDescriptions {
             .and_then(|rules| rules.parse());
         set.ok()
             .flatten()
-            .map_or_else(Self::default, |set| Self::of_set(&set))
+            .map_or_else(Self::default, |set| Self::from_set(&set))
     }
 
-    pub fn of_set(set: &RuleSet) -> Self {
+    pub fn from_set(set: &RuleSet) -> Self {
         Self(
             set.rules()
                 .map(|rule| (rule.id.clone(), rule.description.clone()))
@@ -298,7 +298,7 @@ impl RuleDescriptions {
     }
 
     /// Returns what a finding means, or the empty string.
-    pub fn of(&self, rule_id: &str) -> &str {
+    pub fn get(&self, rule_id: &str) -> &str {
         self.0
             .get(rule_id)
             .map(String::as_str)

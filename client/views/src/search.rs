@@ -186,7 +186,7 @@ pub async fn search(
         kinds,
         matches: matches
             .into_iter()
-            .map(SearchMatch::of)
+            .map(SearchMatch::from_found)
             .collect::<Result<_>>()?,
         searched: Decimal::from(counts.searched),
         not_searched: NotSearched {
@@ -256,7 +256,7 @@ impl SearchResult {
 }
 
 impl SearchMatch {
-    fn of(found: v1::SearchMatch) -> Result<Self> {
+    fn from_found(found: v1::SearchMatch) -> Result<Self> {
         Ok(Self {
             index: found.index.into(),
             time: describe::time(found.committed_unix_ns),

@@ -161,7 +161,7 @@ pub async fn detail(
     // Later logs are not searched for rejections.
     let has_later_log = summary.sealed && logs::log_of(size.0) < connection.client.newest_log();
     let detail = SessionDetail {
-        watched: WatchReport::of(&summary, &members)?,
+        watched: WatchReport::from_members(&summary, &members)?,
         session: Session::load(summary, connection).await?,
         entries: members
             .iter()
@@ -338,7 +338,7 @@ async fn containment_states(
         .unwrap_or(0);
 
     let subjects: Vec<_> = sessions.iter().map(subject).collect();
-    ContainmentState::of(&subjects, tenant, min_size, connection).await
+    ContainmentState::fetch(&subjects, tenant, min_size, connection).await
 }
 
 impl Session {

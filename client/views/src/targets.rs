@@ -124,7 +124,7 @@ impl<'a> TargetQuery<'a> {
                 lineage::each_read(query, &self.window.purpose, self.connection, add).await?;
 
             let is_decided = result.completeness() == Completeness::Complete
-                || Losses::known(self.connection).excuse(
+                || Losses::known(self.connection).is_conclusive(
                     lookup,
                     &result.summary.extent,
                     result.gap.as_deref(),

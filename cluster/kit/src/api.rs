@@ -277,7 +277,6 @@ pub trait Api: Fixture {
 impl<F: Fixture> Api for F {}
 
 /// Returns a connection to a node, with a certificate and its key in PEM, or with none.
-#[must_use]
 pub fn channel(plan: &Plan, node: &PlannedNode, identity: Option<(String, String)>) -> Channel {
     if plan.tls == Tls::Off {
         return Endpoint::from_shared(format!("http://{}", node.client))

@@ -28,7 +28,6 @@ impl Deref for Caller {
 
 impl Caller {
     /// Uses the address and the token of a relay.
-    #[must_use]
     pub fn new(relay: PlannedRelay) -> Self {
         Self(relay)
     }

@@ -65,7 +65,7 @@ impl Collector {
             signature: Vec::new(),
         };
         let message = batch_signed_bytes(ORIGIN, &statement).unwrap();
-        self.previous = BatchDigest::of(&message);
+        self.previous = BatchDigest::from_signed_bytes(&message);
 
         let batch = v1::Batch {
             public_key: statement.public_key,

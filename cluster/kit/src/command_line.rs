@@ -32,7 +32,7 @@ pub trait CommandLine: Fixture {
     }
 
     /// Like [`Self::json`], for a command that takes the tenant.
-    fn of_tenant(&self, arguments: &[&str]) -> Value {
+    fn json_for_tenant(&self, arguments: &[&str]) -> Value {
         self.json(&[arguments, &["--tenant", TENANT]].concat())
     }
 
@@ -46,7 +46,7 @@ pub trait CommandLine: Fixture {
 
     /// Runs a command of the tenant that an operator signs.
     fn sign(&self, operator: &str, arguments: &[&str]) -> Value {
-        self.of_tenant(&[arguments, &["--signer", &self.signer(operator)]].concat())
+        self.json_for_tenant(&[arguments, &["--signer", &self.signer(operator)]].concat())
     }
 
     /// Runs a command that two registrars sign.
@@ -117,7 +117,7 @@ pub trait CommandLine: Fixture {
 
     /// Counts the allowed calls that have no outcome.
     fn unresolved(&self) -> usize {
-        self.of_tenant(&["review", "unresolved"])["intents"]
+        self.json_for_tenant(&["review", "unresolved"])["intents"]
             .as_array()
             .unwrap()
             .len()
@@ -158,13 +158,11 @@ pub trait CommandLine: Fixture {
 impl<F: Fixture> CommandLine for F {}
 
 /// Prepares to run a program of this build.
-#[must_use]
 pub fn program(name: &str) -> Command {
     Command::new(Binaries::beside_current().unwrap().path(name))
 }
 
 /// Returns the standard output of a process, followed by its standard error.
-#[must_use]
 pub fn told(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }

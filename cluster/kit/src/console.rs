@@ -97,7 +97,6 @@ impl Console {
 }
 
 /// Returns the text between the first `start` and the next `end`.
-#[must_use]
 pub fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
     let (_, rest) = text
         .split_once(start)

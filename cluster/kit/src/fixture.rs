@@ -42,14 +42,12 @@ pub trait Fixture {
 
 /// Returns a path in the checkout. It is found at run time, because checkouts that share a target
 /// directory share the tests' programs.
-#[must_use]
 pub fn in_checkout(path: &str) -> PathBuf {
     let package = std::env::var("CARGO_MANIFEST_DIR").expect("cargo runs the test");
     Path::new(&package).ancestors().nth(2).unwrap().join(path)
 }
 
 /// Returns all files under a directory.
-#[must_use]
 pub fn files(under: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(under)
         .unwrap()
@@ -61,7 +59,6 @@ pub fn files(under: &Path) -> Vec<PathBuf> {
 }
 
 /// Returns the library that shifts the wall clock of a process which preloads it.
-#[must_use]
 pub fn libfaketime() -> String {
     let directories = fs::read_dir("/usr/lib").unwrap();
     let library = directories

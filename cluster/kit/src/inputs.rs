@@ -35,13 +35,11 @@ forbid(principal, action == Action::"payment", resource) when { context.amount >
 pub const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 
 /// Returns the path of a file in `recordings/`.
-#[must_use]
 pub fn recording(name: &str) -> PathBuf {
     in_checkout("cluster/kit/recordings").join(name)
 }
 
 /// Returns one list of the recording `outside.json`, whose expected results are model-labelled.
-#[must_use]
 pub fn outside_cases(list: &str) -> Vec<Value> {
     let lists: Value =
         serde_json::from_str(&fs::read_to_string(recording("outside.json")).unwrap()).unwrap();
@@ -49,7 +47,6 @@ pub fn outside_cases(list: &str) -> Vec<Value> {
 }
 
 /// Returns 16 random bytes, for an event's id or a nonce.
-#[must_use]
 pub fn random_id() -> Vec<u8> {
     let mut id = vec![0; 16];
     getrandom::fill(&mut id).unwrap();
@@ -57,7 +54,6 @@ pub fn random_id() -> Vec<u8> {
 }
 
 /// Returns bytes that do not compress.
-#[must_use]
 pub fn noise(seed: u8, bytes: usize) -> Vec<u8> {
     let mut noise = vec![0; bytes];
     blake3::Hasher::new_keyed(&[seed; 32])
@@ -67,7 +63,6 @@ pub fn noise(seed: u8, bytes: usize) -> Vec<u8> {
 }
 
 /// Returns the start of a run of `agent-1` for the person `u-1`.
-#[must_use]
 pub fn run_started(session: &str) -> v1::Event {
     v1::Event {
         event_id: vec![7; 16],
@@ -96,13 +91,11 @@ pub fn run_started(session: &str) -> v1::Event {
 }
 
 /// Returns [`run_started`], encoded for a batch.
-#[must_use]
 pub fn event(session: &str) -> Vec<u8> {
     run_started(session).encode_to_vec()
 }
 
 /// Returns a new intent of that agent, for the tool `books`.
-#[must_use]
 pub fn intent(session: &str, verb: v1::ActionVerb, amount_minor: u64) -> v1::Event {
     let tool = Some(v1::Tool {
         name: "books".to_owned(),
@@ -124,7 +117,6 @@ pub fn intent(session: &str, verb: v1::ActionVerb, amount_minor: u64) -> v1::Eve
 }
 
 /// Returns the command that contains something of the tenant.
-#[must_use]
 pub fn contain(action: v1::ContainmentAction, kind: v1::TargetKind, id: &str) -> Action {
     let target = v1::Target {
         kind: kind.into(),
@@ -140,19 +132,16 @@ pub fn contain(action: v1::ContainmentAction, kind: v1::TargetKind, id: &str) ->
 }
 
 /// Returns an event that can be found in the log by its name.
-#[must_use]
 pub fn model_call(name: &str) -> Value {
     json!({ "session": "run-1", "model_call": { "provider": "example", "request_model": name } })
 }
 
 /// Returns a request with a [`model_call`] for each name.
-#[must_use]
 pub fn model_calls(names: &[&str]) -> Value {
     json!({ "events": names.iter().map(|name| model_call(name)).collect::<Vec<_>>() })
 }
 
 /// Returns a span in OTLP's JSON. A `parent` of 0 makes it a root.
-#[must_use]
 pub fn span(id: u64, parent: u64, attributes: &[(&str, &str)]) -> Value {
     json!({
         "traceId": TRACE,

@@ -44,26 +44,22 @@ struct Node {
 
 impl Kit {
     /// Founds a ledger, and publishes its first checkpoint.
-    #[must_use]
     pub fn start() -> Self {
         Self::prepared(Tls::Mutual, |_| ())
     }
 
     /// Like [`Self::start`], for a ledger that begins under an earlier apply version.
-    #[must_use]
     pub fn with_apply_version(version: u32) -> Self {
         Self::prepared(Tls::Mutual, |plan| plan.begin_under(version).unwrap())
     }
 
     /// Like [`Self::start`], with small limits for everything that runs within this test. The built
     /// programs keep the shipped ones, so they cannot replay this ledger.
-    #[must_use]
     pub fn with_limits(limits: SmallLimits) -> Self {
         Self::prepared(Tls::Mutual, |_| enter_small_limits(limits))
     }
 
     /// Like [`Self::with_limits`], under an apply version.
-    #[must_use]
     pub fn with_version_and_limits(version: u32, limits: SmallLimits) -> Self {
         Self::prepared(Tls::Mutual, |plan| {
             plan.begin_under(version).unwrap();
@@ -72,7 +68,6 @@ impl Kit {
     }
 
     /// Like [`Self::start`], for a test that speaks to the node without TLS.
-    #[must_use]
     pub fn without_tls() -> Self {
         Self::prepared(Tls::Off, |_| ())
     }
@@ -86,13 +81,11 @@ impl Kit {
 
     /// Continues a development cluster of one node. The archive has its keys, genesis, policy and
     /// data, and it gets new certificates.
-    #[must_use]
     pub fn open(archive: &Path) -> Self {
         Self::open_ahead(archive, Duration::ZERO)
     }
 
     /// Like [`Self::open`], with a clock that is ahead from the start.
-    #[must_use]
     pub fn open_ahead(archive: &Path, ahead: Duration) -> Self {
         Self::with_files(Tls::Mutual, ahead, |plan| {
             let mut tar = Command::new("tar");
@@ -198,7 +191,6 @@ impl Kit {
 
     /// Registers a relay and writes its configuration, which a test may edit before it starts the
     /// relay.
-    #[must_use]
     pub fn plan_relay(&self, settings: RelaySettings<'_>) -> PlannedRelay {
         self.while_publishing(|| {
             block_on(async || PlannedRelay::add(&self.plan, settings).await.unwrap())
@@ -206,19 +198,16 @@ impl Kit {
     }
 
     /// Registers a relay and starts it.
-    #[must_use]
     pub fn add_relay(&self, settings: RelaySettings<'_>) -> Relay {
         Relay::start(self.plan_relay(settings))
     }
 
     /// Publishes, and returns the entries of all logs. Fails if the ledger has rejected an event.
-    #[must_use]
     pub fn entries(&self) -> Vec<v1::EntryCore> {
         self.while_publishing(|| block_on(async || log::entries(self.client("auditor")).await))
     }
 
     /// Returns the events among [`Self::entries`].
-    #[must_use]
     pub fn events(&self) -> Vec<v1::Event> {
         log::events(&self.entries())
     }

@@ -26,7 +26,6 @@ pub async fn entries(client: Client) -> Vec<v1::EntryCore> {
 }
 
 /// Returns the events among entries.
-#[must_use]
 pub fn events(entries: &[v1::EntryCore]) -> Vec<v1::Event> {
     let event = |entry: &v1::EntryCore| match &entry.body {
         Some(entry_core::Body::Event(recorded)) => {
@@ -38,7 +37,6 @@ pub fn events(entries: &[v1::EntryCore]) -> Vec<v1::Event> {
 }
 
 /// Returns the names of the [model calls](crate::inputs::model_call) among events.
-#[must_use]
 pub fn model_names(events: Vec<v1::Event>) -> Vec<String> {
     let name = |event: v1::Event| {
         if let Some(Body::ModelCall(call)) = event.body {
@@ -51,7 +49,6 @@ pub fn model_names(events: Vec<v1::Event>) -> Vec<String> {
 }
 
 /// Returns the outcomes among events.
-#[must_use]
 pub fn outcomes(events: Vec<v1::Event>) -> Vec<v1::ActionOutcome> {
     let outcome = |event: v1::Event| {
         if let Some(Body::ActionOutcome(outcome)) = event.body {

@@ -21,7 +21,6 @@ pub struct Relay {
 
 impl Relay {
     /// Starts a relay, and waits until it listens.
-    #[must_use]
     pub fn start(planned: PlannedRelay) -> Self {
         Self {
             service: serve(&planned),

@@ -8,7 +8,6 @@ use tonic_types::StatusExt as _;
 use crate::wait::{POLL_INTERVAL, TIMEOUT};
 
 /// Returns the reason of an error, which is empty if it has none.
-#[must_use]
 pub fn reason(status: &Status) -> String {
     status
         .get_details_error_info()
@@ -17,7 +16,6 @@ pub fn reason(status: &Status) -> String {
 }
 
 /// Returns a value of an error's metadata.
-#[must_use]
 pub fn metadata(status: &Status, name: &str) -> Option<String> {
     status
         .get_details_error_info()
@@ -25,7 +23,6 @@ pub fn metadata(status: &Status, name: &str) -> Option<String> {
 }
 
 /// Returns whether the same call may succeed later.
-#[must_use]
 pub fn is_transient(status: &Status) -> bool {
     matches!(
         status.code(),

@@ -46,7 +46,7 @@ pub fn collector(fixture: &impl Fixture, signer: &LaneSigner) -> Collector {
 pub fn events(session: &str, source: u32) -> Vec<SourceEvent> {
     vec![SourceEvent {
         event: event(session).into(),
-        source: Some(SourceKey::of("test", &[&source.to_be_bytes()])),
+        source: Some(SourceKey::new("test", &[&source.to_be_bytes()])),
     }]
 }
 

@@ -40,12 +40,11 @@ impl World {
     }
 
     /// Writes the files of a cluster, and starts nothing.
-    #[must_use]
     pub fn plan_of(nodes: u64, tls: Tls) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let plan = Plan::create(&directory.path().join("cluster"), nodes, tls).unwrap();
         Self {
-            cluster: Cluster::of(plan, Binaries::beside_current().unwrap()),
+            cluster: Cluster::new(plan, Binaries::beside_current().unwrap()),
             directory,
         }
     }
@@ -98,7 +97,6 @@ impl World {
     }
 
     /// Returns what a node has logged since its first start.
-    #[must_use]
     pub fn log(&self, place: usize) -> String {
         fs::read_to_string(self.cluster.log(self.node(place))).unwrap()
     }
@@ -112,7 +110,6 @@ impl World {
     }
 
     /// Returns the resident memory of a node, in bytes.
-    #[must_use]
     pub fn resident(&self, place: usize) -> u64 {
         let status = fs::read_to_string(format!(
             "/proc/{}/status",

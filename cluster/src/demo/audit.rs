@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result};
 use proofline_cluster::TENANT;
 use proofline_proto::v1::{self, IncidentStage, command::Action};
 use proofline_util::clock;
-use proofline_verifier::rfc3339_of_nanoseconds;
+use proofline_verifier::format_rfc3339;
 
 use super::{
     INCIDENT,
@@ -46,7 +46,7 @@ pub(super) async fn open_incident(admin: &Admin, containment_ids: Vec<u64>) -> R
 
 /// Signs off this month's access review of every agent, and writes the month's pack.
 pub(super) async fn review_and_export(admin: &Admin, pack: &str) -> Result<()> {
-    let now = rfc3339_of_nanoseconds(clock::now_unix_ns());
+    let now = format_rfc3339(clock::now_unix_ns());
     let month = now.get(.."2026-01".len()).context("no date")?;
     let period = ["--tenant", TENANT, "--period", month];
 

@@ -85,7 +85,7 @@ pub(super) async fn open(plan: &Plan) -> Result<()> {
         .process_group(0);
 
     let mut console = command.spawn().context("cannot start the console")?;
-    lifecycle::note_console(plan, console.id())?;
+    lifecycle::record_console(plan, console.id())?;
     let deadline = Instant::now() + READY_TIMEOUT;
 
     loop {

@@ -84,7 +84,7 @@ pub(super) async fn play(runs: &[Run], gateway: &mut Gateway, admin: &Admin) -> 
 
     let mut tally = Tally::default();
     for runs in runs.chunk_by(|run, next| group(run).is_some() && group(run) == group(next)) {
-        let scripts = runs.iter().map(|run| Script::of(run, &map)).collect();
+        let scripts = runs.iter().map(|run| Script::new(run, &map)).collect();
         play_together(scripts, &mut tally, gateway, admin).await?;
     }
     Ok(tally)
@@ -122,8 +122,7 @@ async fn play_together(
                     Risk::Held(answer @ (Answer::Grant(_) | Answer::Deny(_))),
                 ) => {
                     tally.answered += 1;
-                    script.outcome =
-                        resolve(turn, answer, (*index, receipt), gateway, admin).await?;
+                    script.outcome = resolve(turn, answer, *index, receipt, gateway, admin).await?;
 
                     // The responder answered just now, so the run cannot end at its planned time.
                     for report in &mut script.ending {
@@ -156,7 +155,8 @@ async fn resolve(
         ..
     }: Turn,
     answer: Answer,
-    (index, receipt): (EntryIndex, &v1::EventReceipt),
+    index: EntryIndex,
+    receipt: &v1::EventReceipt,
     gateway: &mut Gateway,
     admin: &Admin,
 ) -> Result<Option<Report>> {
@@ -177,7 +177,11 @@ async fn resolve(
         reason: reason.to_owned(),
         ..Default::default()
     };
-    let responder = if index.0 % 2 == 0 { "rita" } else { "sam" };
+    let responder = if index.0.is_multiple_of(2) {
+        "rita"
+    } else {
+        "sam"
+    };
     admin
         .submit(&[responder], Action::ResolveApproval(resolution))
         .await?;
@@ -214,7 +218,7 @@ struct Turn {
 }
 
 impl Script {
-    fn of(run: &Run, map: &ToolMap) -> Self {
+    fn new(run: &Run, map: &ToolMap) -> Self {
         let mut script = Self::default();
         script.add(run, "", map);
         script

@@ -10,7 +10,7 @@ use proofline_proto::{
     v1::{self, command::Action},
 };
 use proofline_util::clock;
-use proofline_verifier::rfc3339_of_nanoseconds;
+use proofline_verifier::format_rfc3339;
 use serde_json::json;
 
 use super::text;
@@ -47,7 +47,7 @@ pub(super) async fn import(admin: &Admin, work: &Path) -> Result<()> {
         "user": { "username": ACCOUNT },
         "objectRef": { "namespace": "payments", "resource": "secrets", "name": "database" },
         "responseStatus": { "code": 200 },
-        "requestReceivedTimestamp": rfc3339_of_nanoseconds(clock::now_unix_ns() - 3 * HOUR_NS),
+        "requestReceivedTimestamp": format_rfc3339(clock::now_unix_ns() - 3 * HOUR_NS),
     });
     let log = work.join("kubernetes-audit.log");
     fs::write(&log, format!("{record}\n"))?;

@@ -37,7 +37,8 @@ impl Trace {
         let agent_span = self.add(
             "invoke_agent",
             parent,
-            (run.started_ns, run.ended_ns),
+            run.started_ns,
+            run.ended_ns,
             attributes,
         );
 
@@ -60,7 +61,8 @@ impl Trace {
             self.add(
                 "chat",
                 &agent_span,
-                (call.started_ns - 2 * SECOND_NS, call.started_ns - SECOND_NS),
+                call.started_ns - 2 * SECOND_NS,
+                call.started_ns - SECOND_NS,
                 [usage, model].concat(),
             );
 
@@ -77,10 +79,8 @@ impl Trace {
             self.add(
                 "execute_tool",
                 &agent_span,
-                (
-                    call.started_ns,
-                    call.started_ns + call.duration_ms * 1_000_000,
-                ),
+                call.started_ns,
+                call.started_ns + call.duration_ms * 1_000_000,
                 attributes,
             );
         }
@@ -95,7 +95,8 @@ impl Trace {
         &mut self,
         operation: &str,
         parent: &str,
-        (start_ns, end_ns): (u64, u64),
+        start_ns: u64,
+        end_ns: u64,
         mut attributes: Vec<Value>,
     ) -> String {
         let span = id(&format!("{} {}", self.id, self.spans.len()), 16);

@@ -136,7 +136,6 @@ impl Address {
     }
 
     /// Returns the directory, unless it is a bucket.
-    #[must_use]
     pub fn directory(&self) -> Option<&Path> {
         match self {
             Self::Directory(path) => Some(path),
@@ -146,7 +145,6 @@ impl Address {
 
     /// Returns the directory if it holds a backup of release 0.3.0 or earlier, which consists of
     /// tiles and not of segments.
-    #[must_use]
     pub fn tile_directory(&self) -> Option<&Path> {
         self.directory().filter(|it| is_in_tiles(it))
     }
@@ -171,7 +169,6 @@ impl Address {
     }
 
     /// Returns what to append to a message about missing objects.
-    #[must_use]
     pub fn deletion_hint(&self) -> &'static str {
         match self {
             Self::Directory(_) => "",
@@ -180,7 +177,6 @@ impl Address {
     }
 
     /// Returns the message for an address without a manifest.
-    #[must_use]
     pub fn not_a_backup(&self) -> String {
         format!(
             "{self} is not a backup, or `proofline cluster backup` never finished there{}",

@@ -60,13 +60,11 @@ pub struct LostEntries {
 
 impl BackedUpLog {
     /// Returns the index after its last entry.
-    #[must_use]
     pub fn size(&self) -> Option<u64> {
         logs::note_size(&self.head.checkpoint)
     }
 
     /// Returns the genesis, which is the first of the registrations.
-    #[must_use]
     pub fn genesis(&self) -> Option<v1::Genesis> {
         self.head.genesis()
     }
@@ -90,9 +88,6 @@ pub struct Manifests {
 
 impl Manifests {
     /// Reads back from the highest number until a manifest is intact.
-    ///
-    /// # Errors
-    /// When the storage fails.
     pub fn read(objects: &dyn Objects) -> io::Result<Self> {
         let names = objects.list(FOLDER)?.into_keys();
         let runs: Vec<u64> = names.filter_map(|name| run_of(&name)).collect();
@@ -129,16 +124,12 @@ impl Manifests {
 
 impl Manifest {
     /// Returns the name of a run's manifest.
-    #[must_use]
     pub fn name(run: u64) -> String {
         format!("{FOLDER}/{run:010}")
     }
 
     /// Returns the first segment that begins where this manifest ends. An interrupted run leaves
     /// one, and so does a run whose manifest was deleted.
-    ///
-    /// # Errors
-    /// When the storage fails.
     pub fn continuation(&self, objects: &dyn Objects) -> io::Result<Option<String>> {
         let Some(end) = self.logs.last().and_then(BackedUpLog::size) else {
             return Ok(None);
@@ -150,9 +141,6 @@ impl Manifest {
     }
 
     /// Ends a run. Returns `false` if another run has taken its number.
-    ///
-    /// # Errors
-    /// When the storage fails.
     pub fn create(&self, objects: &dyn Objects) -> io::Result<bool> {
         let mut object = self.encode_to_vec();
         object.extend(blake3::hash(&object).as_bytes());
@@ -165,7 +153,6 @@ impl Manifest {
 }
 
 /// Explains a [`Manifest::continuation`] to an operator.
-#[must_use]
 pub fn continuation_warning(segment: &str) -> String {
     format!(
         "WARNING: {segment} has later entries, which no manifest names and no restore uses. A run \

@@ -67,7 +67,6 @@ pub struct PartRef {
 
 impl PartRef {
     /// Returns how the name of a segment begins, given its first entry.
-    #[must_use]
     pub fn segment_stem(first: u64) -> String {
         format!(
             "segments/{}/{:012}",
@@ -78,9 +77,6 @@ impl PartRef {
 
     /// Stores a message under a name that begins with `stem`. An equal object of an interrupted or
     /// concurrent run is used again, and a damaged one is left as it is.
-    ///
-    /// # Errors
-    /// When the storage fails.
     pub fn write(objects: &dyn Objects, stem: &str, message: &impl Message) -> io::Result<Self> {
         let content = message.encode_to_vec();
         let mut encoder = GzEncoder::new(Vec::new(), LEVEL);
@@ -109,24 +105,17 @@ impl PartRef {
     }
 
     /// Returns whether a message is the one that was stored.
-    #[must_use]
     pub fn is_of(&self, message: &impl Message) -> bool {
         blake3::hash(&message.encode_to_vec()) == self.content_digest[..]
     }
 
     /// Reads the object; `None` if it is missing or damaged.
-    ///
-    /// # Errors
-    /// When the storage fails.
     pub fn intact(&self, objects: &dyn Objects) -> io::Result<Option<Bytes>> {
         let object = objects.get(&self.name)?;
         Ok(object.filter(|object| blake3::hash(object) == self.digest[..]))
     }
 
     /// Reads the message; `None` if the object is missing or damaged.
-    ///
-    /// # Errors
-    /// When the storage fails.
     pub fn try_read<T: Message + Default>(&self, objects: &dyn Objects) -> io::Result<Option<T>> {
         let decode = |object: Bytes| {
             let mut content = Vec::new();
@@ -146,9 +135,6 @@ impl PartRef {
     }
 
     /// Reads a segment, which must have the entries that this record names.
-    ///
-    /// # Errors
-    /// As [`Self::read`].
     pub fn read_segment(&self, objects: &dyn Objects) -> io::Result<Segment> {
         let segment: Segment = self.read(objects)?;
         if self.first.checked_add(segment.entries.len() as u64) == Some(self.next) {

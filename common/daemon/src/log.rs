@@ -77,7 +77,6 @@ pub fn flush() {
 }
 
 /// Returns how many lines were dropped since the process started.
-#[must_use]
 pub fn dropped_lines() -> u64 {
     QUEUE
         .get()

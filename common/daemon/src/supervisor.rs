@@ -31,7 +31,6 @@ impl Supervisor {
     }
 
     /// Returns a supervisor for tasks that stop at another time.
-    #[must_use]
     pub fn until(&self, shutdown: CancellationToken) -> Self {
         Self {
             shutdown,

@@ -65,13 +65,11 @@ pub enum PolicyError {
 
 impl<'a> Roots<'a> {
     /// The roots of a file if one is configured, and otherwise the system's.
-    #[must_use]
-    pub fn of_file(path: Option<&'a Path>) -> Self {
+    pub fn from_file(path: Option<&'a Path>) -> Self {
         path.map_or(Self::System, Self::File)
     }
 
     /// The system's roots, if the URL needs any.
-    #[must_use]
     pub fn for_url(url: &str) -> Self {
         if url
             .get(.."https:".len())
@@ -112,9 +110,6 @@ impl<'a> Roots<'a> {
 }
 
 /// Starts a client.
-///
-/// # Errors
-/// [`PolicyError`].
 pub fn client_builder(
     destination: Destination,
     roots: Roots<'_>,
@@ -123,9 +118,6 @@ pub fn client_builder(
 }
 
 /// Returns the TLS settings of [`client_builder`], for a caller that changes them.
-///
-/// # Errors
-/// [`PolicyError`].
 pub fn tls_config(roots: Roots<'_>) -> Result<ClientConfig, PolicyError> {
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()?;
@@ -137,9 +129,6 @@ pub fn tls_config(roots: Roots<'_>) -> Result<ClientConfig, PolicyError> {
 }
 
 /// Like [`client_builder`], with other TLS settings.
-///
-/// # Errors
-/// [`PolicyError`].
 pub fn client_builder_with(
     destination: Destination,
     tls: ClientConfig,

@@ -47,9 +47,6 @@ pub struct LoadedCertificate {
 
 impl ServerCertificate {
     /// Reads the PEM files. `protocols` are offered through ALPN.
-    ///
-    /// # Errors
-    /// [`CertificateError`].
     pub fn open(
         certificate: &Path,
         key: &Path,

@@ -24,7 +24,6 @@ const STRING_PREFIXES: &str = "b br e f fr n r rb rf u";
 const DRIVE_PREFIX: &str = "GoogleDrive-";
 
 /// Returns whether a text contains an e-mail address.
-#[must_use]
 pub fn has_address(text: &str) -> bool {
     ranges(text).next().is_some()
 }

@@ -14,13 +14,11 @@ const KEYED_DIGITS: usize = 16;
 pub const DIGEST_BYTES: usize = UNKEYED.len() + UNKEYED_DIGITS;
 
 /// Appends the plain digest of the text that a URI leaves out.
-#[must_use]
 pub fn with_digest(uri: &str, hidden: &str) -> String {
     format!("{uri}{UNKEYED}{}", blake3::hash(hidden.as_bytes()).to_hex())
 }
 
 /// Returns `false` if an encoded event has no plain digest.
-#[must_use]
 pub fn may_have_digest(encoded_event: &[u8]) -> bool {
     memchr::memmem::find(encoded_event, UNKEYED.as_bytes()).is_some()
 }

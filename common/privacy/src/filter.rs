@@ -32,7 +32,6 @@ pub struct EventFilter {
 impl EventFilter {
     /// Creates a filter. It redacts [strictly](Redactor::strict), because nothing in an event can
     /// be erased.
-    #[must_use]
     pub fn new(redactor: &Redactor, key: PseudonymKey) -> Self {
         Self {
             redactor: redactor.strict(),
@@ -41,7 +40,6 @@ impl EventFilter {
     }
 
     /// Returns `false` if no string in an encoded event can need filtering.
-    #[must_use]
     pub fn may_change(&self, encoded_event: &[u8]) -> bool {
         address::may_occur_in(encoded_event)
             || home::may_occur_in(encoded_event)
@@ -98,13 +96,11 @@ impl EventFilter {
     }
 
     /// Filters a text, such as a URI.
-    #[must_use]
     pub fn text<'t>(&self, text: &'t str) -> Cow<'t, str> {
         self.passes(text, Field::Text)
     }
 
     /// Filters an id. Ids that hold different secrets stay different, and a valid id stays valid.
-    #[must_use]
     pub fn id<'t>(&self, id: &'t str) -> Cow<'t, str> {
         let filtered = self.passes(id, Field::Id);
         if filtered.len() <= ID_BYTES_MAX || id.len() > ID_BYTES_MAX {
@@ -122,7 +118,6 @@ impl EventFilter {
 
     /// Returns the text as relays of release 0.2 wrote it for telemetry: only addresses are
     /// replaced, and their case matters.
-    #[must_use]
     pub fn case_sensitive<'t>(&self, text: &'t str) -> Cow<'t, str> {
         replace_addresses(text, |address| self.key.subject("", address))
     }

@@ -13,7 +13,6 @@ pub const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 impl Redactor {
     /// Returns what is stored of a payload. Bytes that are not UTF-8 are cut, but cannot be
     /// redacted.
-    #[must_use]
     pub fn redact_payload(&self, bytes: &[u8]) -> Vec<u8> {
         match std::str::from_utf8(bytes).map(|text| self.redact_document(text)) {
             Ok(text) if text.len() > PAYLOAD_BYTES_MAX => {
@@ -31,7 +30,6 @@ impl Redactor {
 
     /// Redacts a text that may be JSON. That is redacted value by value, since its escapes would
     /// hide the boundaries of a secret.
-    #[must_use]
     pub fn redact_document<'t>(&self, text: &'t str) -> Cow<'t, str> {
         let json = text
             .trim_start()
@@ -53,7 +51,6 @@ impl Redactor {
 }
 
 /// Cuts a text to `limit` bytes, of which the last say how many the original had.
-#[must_use]
 pub fn cut_text(text: &str, limit: usize, original_bytes: usize) -> Vec<u8> {
     let mark = cut_mark(original_bytes as u64);
     let (kept, _) = text.split_at(text.floor_char_boundary(limit - mark.len()));

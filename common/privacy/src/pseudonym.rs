@@ -12,38 +12,32 @@ impl std::fmt::Debug for PseudonymKey {
 
 impl PseudonymKey {
     /// Wraps 32 random bytes.
-    #[must_use]
     pub const fn new(key: [u8; 32]) -> Self {
         Self(key)
     }
 
     /// Returns the secret bytes.
-    #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
 
     /// Returns eight hex digits that tell keys apart, and are safe to show.
-    #[must_use]
     pub fn fingerprint(&self) -> String {
         hex::encode(self.fingerprint_bytes())
     }
 
     /// Returns the fingerprint as the ledger lists it.
-    #[must_use]
     pub fn fingerprint_bytes(&self) -> [u8; 4] {
         self.hash("\0fingerprint", "")
     }
 
     /// Returns the pseudonym of an e-mail address, which does not depend on its case.
-    #[must_use]
     pub fn address(&self, address: &str) -> String {
         self.subject("", &address.to_lowercase())
     }
 
     /// Returns the pseudonym of an issuer's user, exactly as spelled. The importers give it to user
     /// ids.
-    #[must_use]
     pub fn subject(&self, issuer: &str, user: &str) -> String {
         format!("p-{}", hex::encode(self.hash::<12>(issuer, user)))
     }

@@ -68,7 +68,6 @@ impl Redactor {
     /// Returns a redactor for text that nobody approves, such as prompts and results. It also masks
     /// secrets that look like commands or like the name of a target, and every further copy of a
     /// secret that it found.
-    #[must_use]
     pub fn strict(&self) -> Self {
         Self {
             added: self.added.clone(),
@@ -77,7 +76,6 @@ impl Redactor {
     }
 
     /// Replaces the secrets in a text.
-    #[must_use]
     pub fn redact<'t>(&self, text: &'t str) -> Cow<'t, str> {
         let guard = Guard::new([text]);
         let mut masks = self.masks(text, self.find(text), &guard);
@@ -89,7 +87,6 @@ impl Redactor {
     }
 
     /// Returns whether [`Self::redact`] would change a text.
-    #[must_use]
     pub fn has_secret(&self, text: &str) -> bool {
         !self.find(text).is_empty() && self.redact(text) != text
     }
@@ -145,7 +142,7 @@ impl Redactor {
         secrets: impl Iterator<Item = (&'t str, &'r str)>,
     ) -> Option<Repeats<'r>> {
         match self.mode {
-            Mode::Strict => Repeats::of(secrets),
+            Mode::Strict => Repeats::from_secrets(secrets),
             Mode::KeepCommands => None,
         }
     }

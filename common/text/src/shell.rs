@@ -2,7 +2,6 @@
 
 /// Quotes a value as one word for any POSIX shell. Outlet messages contain the result and are
 /// signed, so it must not change.
-#[must_use]
 pub fn quote(value: &str) -> String {
     if !value.is_empty() && value.bytes().all(is_plain) {
         value.to_owned()
@@ -14,7 +13,6 @@ pub fn quote(value: &str) -> String {
 /// Like [`quote`], but the result is printable ASCII, so that neither a terminal nor a browser acts
 /// on any part of it. Other bytes are escaped in `$'...'`, which bash and zsh read, and dash does
 /// not.
-#[must_use]
 pub fn quote_printable(value: &str) -> String {
     if value
         .bytes()

@@ -5,7 +5,6 @@ const MARKS_MAX: usize = 4;
 
 /// Escapes terminal control characters in a JSON document. The value is unchanged, because such
 /// characters occur only in strings.
-#[must_use]
 pub fn escape_json(document: &str) -> String {
     escape_with(document, |safe, character| match character {
         '\n' => safe.push(character),
@@ -20,7 +19,6 @@ pub fn escape_json(document: &str) -> String {
 
 /// Escapes what could move the cursor, hide text or reverse its direction. Everything else stays as
 /// it is, backslashes too, so escaping twice changes nothing.
-#[must_use]
 pub fn escape(text: &str) -> String {
     escape_with(text, |safe, character| {
         safe.extend(character.escape_debug())

@@ -39,18 +39,15 @@ pub fn read_text_from(input: impl Read) -> io::Result<String> {
 
 /// Reads a text file for a strict parser, such as that of trust policies: it ends with exactly one
 /// line feed.
-#[doc(hidden)]
 pub fn read_lines(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     read_lines_from(File::open(path)?)
 }
 
-#[doc(hidden)]
 pub fn read_lines_from(input: impl Read) -> io::Result<Vec<u8>> {
     Ok(format!("{}\n", read_text_from(input)?.trim_end()).into_bytes())
 }
 
 /// Reads a proof, a checkpoint or other evidence of up to 1 GiB, and [restores](restore_text) it.
-#[doc(hidden)]
 pub fn read_evidence(path: &Path) -> io::Result<Vec<u8>> {
     if path.is_dir() {
         return Err(io::Error::new(
@@ -66,8 +63,6 @@ pub fn read_evidence(path: &Path) -> io::Result<Vec<u8>> {
 
 /// Undoes what an editor or a mail program does to signed text: another encoding, other line ends,
 /// and white space around it. A binary file, and one with mixed line ends, stay as they are.
-#[doc(hidden)]
-#[must_use]
 pub fn restore_text(file: Vec<u8>) -> Vec<u8> {
     let Some(text) = decode(&file) else {
         return file;

@@ -12,7 +12,6 @@ pub struct Backoff {
 
 impl Backoff {
     /// Starts at `first`. No delay exceeds `max`.
-    #[must_use]
     pub const fn new(first: Duration, max: Duration) -> Self {
         Self {
             first,
@@ -22,7 +21,6 @@ impl Backoff {
     }
 
     /// Returns the delay after this many earlier failures, for callers that count them themselves.
-    #[must_use]
     pub fn delay(&self, failures: u32) -> Duration {
         self.first
             .saturating_mul(2_u32.saturating_pow(failures))

@@ -15,7 +15,6 @@ thread_local! {
 }
 
 /// A clock that runs with the system's, and that a test can move ahead. Clones share the time.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct TestClock {
     skipped: Arc<Mutex<Duration>>,
@@ -39,15 +38,12 @@ impl TestClock {
 }
 
 /// Returns how far a test has moved this thread's clock ahead: zero in a program.
-#[doc(hidden)]
-#[must_use]
 pub fn skipped() -> Duration {
     let of = |clock: &TestClock| *clock.skipped.lock().unwrap_or_else(PoisonError::into_inner);
     TEST_CLOCK.with_borrow(|clock| clock.as_ref().map_or(Duration::ZERO, of))
 }
 
 /// Returns a function that gives the thread that calls it the clock and the limits of this one.
-#[doc(hidden)]
 pub fn inheritance() -> impl Fn() + Send + Sync + 'static {
     let clock = TEST_CLOCK.with_borrow(Clone::clone);
     let limits = test_limits::current();
@@ -59,32 +55,26 @@ pub fn inheritance() -> impl Fn() + Send + Sync + 'static {
 
 /// Returns the time since the Unix epoch by the system's clock, whatever a test does. Linux refuses
 /// to set its clock before the epoch.
-#[doc(hidden)]
-#[must_use]
 pub fn system_since_epoch() -> Duration {
     UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO)
 }
 
 /// Returns the time since the Unix epoch.
-#[must_use]
 pub fn since_epoch() -> Duration {
     system_since_epoch() + skipped()
 }
 
 /// Returns the current time.
-#[must_use]
 pub fn now() -> SystemTime {
     UNIX_EPOCH + since_epoch()
 }
 
 /// Returns the current time in nanoseconds since the Unix epoch.
-#[must_use]
 pub fn now_unix_ns() -> u64 {
     unix_ns_after(Duration::ZERO)
 }
 
 /// Converts a time to nanoseconds since the Unix epoch. Saturates there, and in the year 2554.
-#[must_use]
 pub fn to_unix_ns(time: SystemTime) -> u64 {
     u64::try_from(
         time.duration_since(UNIX_EPOCH)
@@ -96,7 +86,6 @@ pub fn to_unix_ns(time: SystemTime) -> u64 {
 
 /// Returns the time `delay` from now in nanoseconds since the Unix epoch. Saturates in the
 /// year 2554.
-#[must_use]
 pub fn unix_ns_after(delay: Duration) -> u64 {
     u64::try_from(since_epoch().saturating_add(delay).as_nanos()).unwrap_or(u64::MAX)
 }

@@ -18,19 +18,16 @@ pub struct ConsoleLinks<'a> {
 
 impl ConsoleLinks<'_> {
     /// Returns the link to the incident page of an event or a containment.
-    #[must_use]
     pub fn incident(&self, tenant: &str, entry: u64) -> String {
         self.link("incident", tenant, "entry", entry)
     }
 
     /// Returns the link to the page that approves or denies an intent.
-    #[must_use]
     pub fn approval(&self, tenant: &str, entry: u64) -> String {
         self.link("approvals", tenant, "entry", entry)
     }
 
     /// Returns the link to the page of any entry.
-    #[must_use]
     pub fn entry(&self, tenant: &str, entry: u64) -> String {
         self.link("entry", tenant, "index", entry)
     }

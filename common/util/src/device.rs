@@ -36,7 +36,6 @@ pub struct DeviceReport {
 
 impl Guard {
     /// Returns its name in reports.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Guarded => "guarded",
@@ -46,7 +45,6 @@ impl Guard {
     }
 
     /// A name of a later release is [`Self::Unknown`].
-    #[must_use]
     pub fn named(name: &str) -> Self {
         let mut known = [Self::Guarded, Self::Unguarded].into_iter();
         known
@@ -57,7 +55,6 @@ impl Guard {
 
 impl DeviceReport {
     /// Returns `None` unless the report has only a few short, plain names.
-    #[must_use]
     pub fn to_annotation(&self) -> Option<v1::Annotation> {
         let is_word = |word: &String| {
             let is_plain = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
@@ -80,8 +77,7 @@ impl DeviceReport {
     }
 
     /// Returns `None` for any other annotation.
-    #[must_use]
-    pub fn of(annotation: &v1::Annotation) -> Option<Self> {
+    pub fn from_annotation(annotation: &v1::Annotation) -> Option<Self> {
         if annotation.key != KEY {
             return None;
         }

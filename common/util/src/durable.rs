@@ -78,7 +78,6 @@ impl AtomicFile {
         })
     }
 
-    #[must_use]
     pub fn as_file(&self) -> &File {
         &self.file
     }
@@ -159,9 +158,6 @@ pub fn write_file(path: &Path, bytes: &[u8], existing: IfExists) -> io::Result<(
 }
 
 /// Like [`write_file`]. With [`Readers::Owner`], also a file that replaces a readable one is private.
-///
-/// # Errors
-/// As [`write_file`].
 pub fn write_export(
     path: &Path,
     bytes: &[u8],

@@ -4,7 +4,6 @@ use std::net::IpAddr;
 
 /// Returns whether a URL's host is this machine. Such a request takes no web proxy, which would
 /// reach another one and see its token.
-#[must_use]
 pub fn is_this_machine(host: &str) -> bool {
     let host = host
         .trim_matches(['[', ']'])

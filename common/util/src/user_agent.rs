@@ -6,14 +6,12 @@ use proofline_proto::feature::Feature;
 const RELEASE_BYTES_MAX: usize = 64;
 
 /// Returns the `user-agent` of this release's programs and of its Rust library.
-#[must_use]
 pub fn own() -> String {
     let release = env!("CARGO_PKG_VERSION");
     format!("proofline/{release} (apply {})", Feature::NEWEST_VERSION)
 }
 
 /// Returns the release and the apply version in a `user-agent`, if it has them.
-#[must_use]
 pub fn parse(user_agent: &str) -> Option<(&str, u32)> {
     let (release, rest) = user_agent.split_once(" (apply ")?;
     let version = rest.split_once(')')?.0.parse().ok()?;

@@ -25,7 +25,7 @@ fn main() -> Result<()> {
         began.elapsed().as_secs_f64()
     );
     let began = Instant::now();
-    let reading = RunIndex::of(&case);
+    let reading = RunIndex::from_case(&case);
     let read = began.elapsed();
     let began = Instant::now();
     let replayed = matches!(reading.replayed(), ReplayResult::To(_));

@@ -101,9 +101,6 @@ pub enum SimulationError {
 
 /// Runs one seed on a thread of its own. `keeps` the whole trace when asked; its hash is made
 /// always.
-///
-/// # Errors
-/// [`SimulationError`].
 pub fn simulate(
     seed: u64,
     planted: Option<SimulatedBug>,

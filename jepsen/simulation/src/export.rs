@@ -46,7 +46,7 @@ pub struct ExportCounts {
 /// When a file cannot be written.
 pub fn write_all(case: &RecordedRun, directory: &Path) -> io::Result<ExportCounts> {
     fs::create_dir_all(directory.join("checkpoints"))?;
-    let reading = RunIndex::of(case);
+    let reading = RunIndex::from_case(case);
     for (place, policy) in case.finals.policies.iter().enumerate() {
         let name = if place == 0 {
             "policy.txt".to_owned()
@@ -89,7 +89,7 @@ fn write_checkpoints(reading: &RunIndex<'_>, directory: &Path) -> io::Result<usi
         .map(|(checkpoint, ..)| ((checkpoint.size, checkpoint.note.as_str()), ()))
         .collect();
     for (size, note) in notes.keys() {
-        let digest = Digest::of(note.as_bytes()).to_string();
+        let digest = Digest::from_bytes(note.as_bytes()).to_string();
         fs::write(
             directory.join(format!(
                 "{size:012}-{}.note",

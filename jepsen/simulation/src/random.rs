@@ -15,8 +15,7 @@ pub struct PerMille(pub u16);
 
 impl Random {
     /// Begins the stream of one purpose: streams of different purposes do not depend on each other.
-    #[must_use]
-    pub fn of(seed: u64, purpose: &str) -> Self {
+    pub fn new(seed: u64, purpose: &str) -> Self {
         // FNV-1a keeps the purposes apart.
         let hash = purpose
             .bytes()
@@ -83,7 +82,7 @@ mod tests {
     #[test]
     fn seed_and_a_purpose_decide_the_stream() {
         let take = |seed, purpose| {
-            let mut stream = Random::of(seed, purpose);
+            let mut stream = Random::new(seed, purpose);
             [stream.next(), stream.next()]
         };
         assert_eq!(take(7, "links"), take(7, "links"));
@@ -98,7 +97,7 @@ mod tests {
 
     #[test]
     fn chances_match_their_probability() {
-        let mut stream = Random::of(1, "chance");
+        let mut stream = Random::new(1, "chance");
         let happened = (0..10_000)
             .filter(|_| stream.happens(PerMille(200)))
             .count();

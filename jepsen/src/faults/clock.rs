@@ -157,13 +157,13 @@ impl NodeLane<'_> {
 
 /// Returns more than the run's retention, and less than the life of its certificates.
 fn days_ahead(planned: &Planned) -> i64 {
-    Random::of(planned.lot, "clocks")
+    Random::new(planned.lot, "clocks")
         .between(2, 25)
         .cast_signed()
 }
 
 fn disturb(clock: &Clock, planned: &Planned) -> Result<String> {
-    let mut random = Random::of(planned.lot, "clock");
+    let mut random = Random::new(planned.lot, "clock");
     let sign = if random.below(2) == 0 { 1 } else { -1 };
     let ahead = |seconds: u64| sign * i64::try_from(seconds).unwrap_or(0);
     match planned.fault {

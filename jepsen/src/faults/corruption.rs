@@ -75,7 +75,6 @@ impl FileClass {
     ];
 
     /// Finds the largest file of the class that holds anything.
-    #[must_use]
     pub fn find(self, root: &Path) -> Option<PathBuf> {
         let (directory, beginning, ending) = match self {
             Self::JournalLog => (root.join("journal"), "", ".log"),
@@ -198,7 +197,7 @@ fn choose(
 
 impl NodeLane<'_> {
     pub(super) async fn damage(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
-        let mut random = Random::of(planned.lot, "damage");
+        let mut random = Random::new(planned.lot, "damage");
         let root = self.fleet.at(slot)?.disk.path().to_owned();
         let mut classes = FileClass::ALL.to_vec();
         random.shuffle(&mut classes);
@@ -298,7 +297,7 @@ impl NodeLane<'_> {
         &mut self,
         planned: &Planned,
     ) -> Result<FaultOutcome> {
-        let mut random = Random::of(planned.lot, "helix");
+        let mut random = Random::new(planned.lot, "helix");
         let (places, mut damaged) = (self.fleet.places(), self.fleet.voters());
         random.shuffle(&mut damaged);
         let regions = [
@@ -438,7 +437,7 @@ mod tests {
 
     #[test]
     fn damage_reports_changed_byte_count() {
-        let mut random = Random::of(1, "test");
+        let mut random = Random::new(1, "test");
         let (_kept, path) = file(&[7; 100]);
         assert_eq!(Damage::BitFlip.apply(&path, &mut random).unwrap(), 1);
         assert_eq!(

@@ -138,7 +138,8 @@ impl NodeLane<'_> {
                 "this machine has no blkio controller",
             ));
         }
-        let per_second = Random::of(planned.lot, "slow disk").between(SLOW_WRITES.0, SLOW_WRITES.1);
+        let per_second =
+            Random::new(planned.lot, "slow disk").between(SLOW_WRITES.0, SLOW_WRITES.1);
         let root = self.fleet.at(slot)?.disk.path().to_owned();
         self.fleet.at(slot)?.disk.limit_writes(per_second)?;
         let until = Instant::now() + planned.duration;

@@ -146,7 +146,7 @@ impl NetworkLane {
     }
 
     async fn install(&self, planned: &Planned, target: Port) -> Result<()> {
-        let mut random = Random::of(planned.lot, "network");
+        let mut random = Random::new(planned.lot, "network");
         let links = match planned.fault {
             Fault::Isolate | Fault::IsolateLeader => Partition::Isolate(target).links(&self.nodes),
             Fault::DeafLeader | Fault::DeafLeaderBriefly => {
@@ -210,7 +210,7 @@ impl NetworkLane {
             isolated.partition(|link| is_of_pair(link.from) && is_of_pair(link.to));
         self.control.set(&around, LinkConditions::cut())?;
         sleep(Duration::from_millis(
-            Random::of(planned.lot, "split").between(0, 150),
+            Random::new(planned.lot, "split").between(0, 150),
         ))
         .await;
         self.control.set(&between, LinkConditions::cut())?;

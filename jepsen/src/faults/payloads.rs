@@ -21,7 +21,7 @@ impl NodeLane<'_> {
         let root = self.fleet.at(slot)?.disk.path().join("payloads");
         self.fleet.kill(slot).await?;
 
-        let mut random = Random::of(planned.lot, "payloads");
+        let mut random = Random::new(planned.lot, "payloads");
         let mut files = files_under(&root.join(if random.below(2) == 0 { "keys" } else { "db" }))?;
         files.retain(|file| {
             file.starts_with(root.join("keys"))

@@ -114,7 +114,7 @@ impl NodeLane<'_> {
     /// Half of the time, it first freezes the disk of another voter. That stays frozen if `status`
     /// does not notice it.
     pub(super) async fn kill_spare(&mut self, planned: &Planned) -> Result<FaultOutcome> {
-        let (mut voters, mut random) = (self.fleet.voters(), Random::of(planned.lot, "spare"));
+        let (mut voters, mut random) = (self.fleet.voters(), Random::new(planned.lot, "spare"));
         random.shuffle(&mut voters);
         let &[victim, other, ..] = &voters[..] else {
             return Ok(FaultOutcome::skipped("there is only one voter"));

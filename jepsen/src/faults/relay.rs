@@ -80,7 +80,7 @@ impl RelayLane {
         relay.start().await?;
         let (caller, random) = (
             RelayCaller::new(fleet.recorder().actor()),
-            Random::of(seed, "relay"),
+            Random::new(seed, "relay"),
         );
         let (profile, recorder) = (
             fleet.plan.profile(RELAY_COLLECTOR),

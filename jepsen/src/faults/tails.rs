@@ -27,7 +27,7 @@ impl NodeLane<'_> {
         planned: &Planned,
         targets: &[Place],
     ) -> Result<FaultOutcome> {
-        let mut random = Random::of(planned.lot, "lost tails");
+        let mut random = Random::new(planned.lot, "lost tails");
         let running: Vec<Place> = self
             .fleet
             .places()

@@ -29,7 +29,6 @@ pub struct LinkConditions {
 
 impl LinkConditions {
     /// Lets nothing pass.
-    #[must_use]
     pub fn cut() -> Self {
         Self {
             cut: true,
@@ -73,7 +72,6 @@ pub struct LinkCounts {
 
 impl LinkCounts {
     /// Returns what happened since an earlier count.
-    #[must_use]
     pub fn since(self, earlier: Self) -> Self {
         Self {
             delivered: self.delivered.saturating_sub(earlier.delivered),

@@ -48,9 +48,6 @@ pub struct Namespace {
 
 impl Namespace {
     /// Makes a namespace whose loopback device is up.
-    ///
-    /// # Errors
-    /// [`NamespaceError`].
     pub fn create(name: &str) -> Result<Self, NamespaceError> {
         program::run("ip", &["netns", "add", name])?;
         let made = Self {
@@ -61,15 +58,11 @@ impl Namespace {
     }
 
     /// Returns its name.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
     /// Creates the TUN device with a port's address, and returns the end that the switch holds.
-    ///
-    /// # Errors
-    /// [`NamespaceError`].
     pub fn open_device(&self, port: Port) -> Result<Tun, NamespaceError> {
         let opened = self.inside(|| {
             let device = Tun::create_named(Interface::new(DEVICE)?)?;
@@ -118,9 +111,6 @@ impl Namespace {
 
     /// Moves the calling thread, and all that it starts from now on, into the namespace
     /// permanently.
-    ///
-    /// # Errors
-    /// [`NamespaceError`].
     pub fn enter(&self) -> Result<(), NamespaceError> {
         let file =
             File::open(path(&self.name)).map_err(|source| self.failed("open the file", source))?;

@@ -106,7 +106,7 @@ mod tests {
     fn altered_segment_flips_one_bit_keeps_checksum() {
         let original = segment(b"an odd payload!");
         let mut altered = original.clone();
-        assert!(alter(&mut altered, &mut Random::of(1, "test")));
+        assert!(alter(&mut altered, &mut Random::new(1, "test")));
         let flipped: u32 = original[40..]
             .iter()
             .zip(&altered[40..])
@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn packet_without_payload_is_unchanged() {
         let mut packet = segment(b"");
-        assert!(!alter(&mut packet, &mut Random::of(1, "test")));
+        assert!(!alter(&mut packet, &mut Random::new(1, "test")));
         assert_eq!(packet, segment(b""));
     }
 

@@ -19,7 +19,6 @@ pub enum Partition {
 
 impl Partition {
     /// Returns the directed links among `nodes` that are cut.
-    #[must_use]
     pub fn links(self, nodes: &[Port]) -> Vec<Link> {
         let all = nodes.iter().flat_map(|from| {
             nodes.iter().map(move |to| Link {

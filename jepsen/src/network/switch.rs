@@ -43,7 +43,6 @@ const REFUSED: Duration = Duration::from_millis(1);
 /// A failure of the switch.
 #[derive(Debug, Error)]
 pub enum SwitchError {
-    /// It cannot be started.
     #[error("the switch cannot be started: {0}")]
     Start(#[from] io::Error),
     /// Its thread is gone.
@@ -75,9 +74,6 @@ pub struct SwitchControl {
 impl Switch {
     /// Starts forwarding between devices, whose ports are 0, 1, 2 and so on. `seed` decides all
     /// random choices.
-    ///
-    /// # Errors
-    /// [`SwitchError`].
     pub fn start(seed: u64, devices: Vec<Tun>) -> Result<Self, SwitchError> {
         let (wake, woken) = UnixStream::pair()?;
         woken.set_nonblocking(true)?;
@@ -125,26 +121,17 @@ impl SwitchControl {
     }
 
     /// Sets the conditions of some links; the others keep theirs. In force on return.
-    ///
-    /// # Errors
-    /// [`SwitchError`].
     pub fn set(&self, links: &[Link], conditions: LinkConditions) -> Result<(), SwitchError> {
         let changes = links.iter().map(|link| (*link, conditions)).collect();
         self.ask(|answer| SwitchCommand::Set(changes, answer))
     }
 
     /// Lets every link forward everything at once. In force on return.
-    ///
-    /// # Errors
-    /// [`SwitchError`].
     pub fn clear(&self) -> Result<(), SwitchError> {
         self.ask(SwitchCommand::Clear)
     }
 
     /// Returns what each link did since the start.
-    ///
-    /// # Errors
-    /// [`SwitchError`].
     pub fn counts(&self) -> Result<BTreeMap<Link, LinkCounts>, SwitchError> {
         self.ask(SwitchCommand::Counts)
     }
@@ -203,7 +190,7 @@ impl PacketForwarder {
         let state = |link: Link| LinkState {
             conditions: LinkConditions::default(),
             counts: LinkCounts::default(),
-            random: Random::of(seed, &format!("link {} to {}", link.from.0, link.to.0)),
+            random: Random::new(seed, &format!("link {} to {}", link.from.0, link.to.0)),
             last_due: None,
         };
         let links = pairs.map(|link| (link, state(link))).collect();

@@ -36,9 +36,6 @@ pub struct Clock {
 
 impl Clock {
     /// Makes a clock that is right.
-    ///
-    /// # Errors
-    /// [`ClockError`].
     pub fn right(file: &Path) -> Result<Self, ClockError> {
         let clock = Self {
             library: library().ok_or(ClockError::NoLibrary)?,
@@ -49,32 +46,22 @@ impl Clock {
     }
 
     /// Sets the clock right.
-    ///
-    /// # Errors
-    /// [`ClockError`].
     pub fn set_right(&self) -> Result<(), ClockError> {
         self.write("+0 x1.0")
     }
 
     /// Sets the clock so many seconds ahead, or back.
-    ///
-    /// # Errors
-    /// [`ClockError`].
     pub fn set_off(&self, seconds: i64) -> Result<(), ClockError> {
         self.write(&format!("{seconds:+} x1.0"))
     }
 
     /// Lets the clock run faster or slower, in percent of a right one, as if it had done so since
     /// the node was started: it jumps first. Waits of the node follow it.
-    ///
-    /// # Errors
-    /// [`ClockError`].
     pub fn run_at(&self, percent: u64) -> Result<(), ClockError> {
         self.write(&format!("+0 x{}.{:02}", percent / 100, percent % 100))
     }
 
     /// Returns the environment of a process that goes by this clock.
-    #[must_use]
     pub fn environment(&self) -> [(&'static str, String); 4] {
         [
             ("LD_PRELOAD", self.library.to_string_lossy().into_owned()),

@@ -54,7 +54,6 @@ pub struct PowerLoss {
 
 impl PowerLoss {
     /// Tells whether anything was lost at all.
-    #[must_use]
     pub fn took_something(self) -> bool {
         self != Self::default()
     }
@@ -70,9 +69,6 @@ pub struct Disk {
 
 impl Disk {
     /// Makes a file system of `mebibytes` in a new image file, and mounts it.
-    ///
-    /// # Errors
-    /// [`DiskError`].
     pub fn create(image: &Path, at: &Path, mebibytes: u64) -> Result<Self, DiskError> {
         fs::create_dir_all(at).map_err(|source| file_error(at, source))?;
         format(image, mebibytes << 20)?;
@@ -86,21 +82,16 @@ impl Disk {
     }
 
     /// Returns where it is mounted.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.at
     }
 
     /// Returns the image file.
-    #[must_use]
     pub fn image(&self) -> &Path {
         &self.image
     }
 
     /// Mounts the image. What is not fsynced may stay in memory for a minute.
-    ///
-    /// # Errors
-    /// [`DiskError`].
     pub fn mount(&mut self) -> Result<(), DiskError> {
         program::run(
             "mount",
@@ -131,9 +122,6 @@ impl Disk {
     /// The file system is shut down without flushing its log (`FS_IOC_SHUTDOWN`), so the image is
     /// exactly what had been written when it happened, and the next mount replays its journal as
     /// after a real loss of power.
-    ///
-    /// # Errors
-    /// [`DiskError`].
     pub fn lose_power(&mut self) -> Result<PowerLoss, DiskError> {
         let before = census(&self.at)?;
         program::run("xfs_io", &["-x", "-c", "shutdown", &text(&self.at)])?;
@@ -144,9 +132,6 @@ impl Disk {
     }
 
     /// Uses up all free space, and returns how many bytes that was.
-    ///
-    /// # Errors
-    /// [`DiskError`].
     pub fn fill(&self) -> Result<u64, DiskError> {
         let balloon = self.at.join(BALLOON);
         let mut room = self.free_bytes()?;
@@ -168,9 +153,6 @@ impl Disk {
     }
 
     /// Frees the space durably, so that a later power loss does not fill the disk again.
-    ///
-    /// # Errors
-    /// [`DiskError`].
     pub fn release(&self) -> Result<(), DiskError> {
         let balloon = self.at.join(BALLOON);
         match fs::remove_file(&balloon).and_then(|()| fs::File::open(&self.at)?.sync_all()) {
@@ -182,9 +164,6 @@ impl Disk {
     }
 
     /// Returns how many bytes may still be written.
-    ///
-    /// # Errors
-    /// [`DiskError`].
     pub fn free_bytes(&self) -> Result<u64, DiskError> {
         let found =
             rustix::fs::statvfs(&self.at).map_err(|error| file_error(&self.at, error.into()))?;
@@ -192,9 +171,6 @@ impl Disk {
     }
 
     /// Refuses further writes with a read-only error, as ext4 does after a device error.
-    ///
-    /// # Errors
-    /// [`DiskError`].
     pub fn refuse_writes(&self) -> Result<(), DiskError> {
         // A remount by hand fails while a process has files open for writing. ext4 itself does not
         // ask.
@@ -205,42 +181,29 @@ impl Disk {
     }
 
     /// Mounts again after [`Self::refuse_writes`]. No process may run on it.
-    ///
-    /// # Errors
-    /// [`DiskError`].
     pub fn mount_again(&mut self) -> Result<(), DiskError> {
         self.unmount()?;
         self.mount()
     }
 
     /// Lets every write wait until [`Self::thaw`].
-    ///
-    /// # Errors
-    /// [`DiskError`].
     pub fn freeze(&self) -> Result<(), DiskError> {
         program::run("fsfreeze", &["--freeze", &text(&self.at)])?;
         Ok(())
     }
 
     /// Lets writes pass again.
-    ///
-    /// # Errors
-    /// [`DiskError`].
     pub fn thaw(&self) -> Result<(), DiskError> {
         program::run("fsfreeze", &["--unfreeze", &text(&self.at)])?;
         Ok(())
     }
 
     /// Tells whether this machine can slow a disk down.
-    #[must_use]
     pub fn can_be_slow() -> bool {
         Path::new(THROTTLE).exists()
     }
 
     /// Lets the device do so many writes in a second; 0 lifts the limit.
-    ///
-    /// # Errors
-    /// [`DiskError`].
     pub fn limit_writes(&self, per_second: u64) -> Result<(), DiskError> {
         let device = device_numbers(&self.at).ok_or_else(|| self.not_mounted())?;
         fs::write(THROTTLE, format!("{device} {per_second}"))
@@ -252,9 +215,6 @@ impl Disk {
     }
 
     /// Replaces the file system by an empty one, mounted elsewhere. No process may run on it.
-    ///
-    /// # Errors
-    /// [`DiskError`].
     pub fn wipe(&mut self, at: &Path) -> Result<(), DiskError> {
         self.unmount()?;
         fs::create_dir_all(at).map_err(|source| file_error(at, source))?;

@@ -136,13 +136,11 @@ impl Fleet {
     }
 
     /// Returns all slots.
-    #[must_use]
     pub fn places(&self) -> Vec<Place> {
         (0..self.stations.len()).map(Place).collect()
     }
 
     /// Returns the ids of the nodes that are there now.
-    #[must_use]
     pub fn nodes(&self) -> Vec<NodeId> {
         self.stations
             .iter()
@@ -173,19 +171,16 @@ impl Fleet {
     }
 
     /// Returns the recorder of the run.
-    #[must_use]
     pub fn recorder(&self) -> &Recorder {
         &self.recorder
     }
 
     /// Returns the directory of the run.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
     /// Returns the log file of a node.
-    #[must_use]
     pub fn log(&self, node: &PlannedNode) -> PathBuf {
         self.directory
             .join("logs")
@@ -368,7 +363,6 @@ impl Fleet {
     }
 
     /// Returns whether a process runs in a slot.
-    #[must_use]
     pub fn runs(&self, slot: Place) -> bool {
         self.stations
             .get(slot.0)
@@ -502,7 +496,6 @@ impl Fleet {
 
     /// Returns after how many Raft entries the first of them is no longer in anybody's log: a
     /// snapshot covers it, half of one stays behind that, and the next one comes so much later.
-    #[must_use]
     pub fn entries_until_cut(&self) -> u64 {
         self.snapshot_entries * 5 / 2
     }

@@ -18,7 +18,6 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 
 impl Fleet {
     /// Returns the slots of the voters. Those of learners come after them.
-    #[must_use]
     pub fn voters(&self) -> Vec<Place> {
         (0..self.voters).map(Place).collect()
     }

@@ -41,19 +41,16 @@ pub struct ClusterView {
 
 impl ClusterView {
     /// Returns the Raft term.
-    #[must_use]
     pub fn term(&self) -> u64 {
         self.status.term
     }
 
     /// Returns the apply version in force.
-    #[must_use]
     pub fn apply_version(&self) -> u32 {
         self.status.apply_version
     }
 
     /// Returns who leads, and where.
-    #[must_use]
     pub fn leader(&self) -> Option<(NodeId, Place)> {
         let node = self
             .status
@@ -64,7 +61,6 @@ impl ClusterView {
     }
 
     /// Returns the node in a slot.
-    #[must_use]
     pub fn node_at(&self, slot: Place) -> Option<NodeId> {
         let node = self
             .status
@@ -76,7 +72,6 @@ impl ClusterView {
     }
 
     /// Returns which role a member says it has.
-    #[must_use]
     pub fn role(&self, node: NodeId) -> Option<v1::NodeRole> {
         self.status
             .nodes
@@ -86,7 +81,6 @@ impl ClusterView {
     }
 
     /// Returns the last Raft entry that anybody applied who answered.
-    #[must_use]
     pub fn applied(&self) -> u64 {
         self.status
             .nodes
@@ -97,7 +91,6 @@ impl ClusterView {
     }
 
     /// Returns by how many milliseconds the wall clocks of the nodes that answered differ at most.
-    #[must_use]
     pub fn clocks_apart_ms(&self) -> u64 {
         let answered = || {
             self.status
@@ -111,7 +104,6 @@ impl ClusterView {
     }
 
     /// Returns how many more nodes may fail.
-    #[must_use]
     pub fn failure_tolerance(&self) -> u32 {
         self.status.failure_tolerance
     }
@@ -127,14 +119,12 @@ impl ClusterView {
     }
 
     /// Returns the members' ids.
-    #[must_use]
     pub fn members(&self) -> Vec<u64> {
         self.status.nodes.iter().map(|node| node.node_id).collect()
     }
 
     /// Returns the size that every one of `nodes` has applied, when all answer, are members alone,
     /// and have the same log and state.
-    #[must_use]
     pub fn agreed(&self, nodes: &[NodeId]) -> Option<u64> {
         let mut members = self.members();
         let mut wanted: Vec<u64> = nodes.iter().map(|node| node.0).collect();
@@ -162,7 +152,6 @@ impl ClusterView {
     }
 
     /// Tells whether `node` has the same log and state as some other member.
-    #[must_use]
     pub fn is_shared_by(&self, node: NodeId) -> bool {
         let said = |one: &v1::NodeStatus| {
             (
@@ -188,7 +177,7 @@ impl ClusterObserver {
     ///
     /// # Errors
     /// When the profile cannot be used.
-    pub fn of(profile: &Path, places: usize) -> Result<Self> {
+    pub fn new(profile: &Path, places: usize) -> Result<Self> {
         Ok(Self {
             client: Client::connect(&Profile::load(profile)?, GOVERN)?,
             places,
@@ -196,7 +185,6 @@ impl ClusterObserver {
     }
 
     /// Returns the connection to all nodes.
-    #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
     }

@@ -55,9 +55,6 @@ pub struct NodeProcess {
 
 impl NodeProcess {
     /// Starts a program inside a namespace; what it says goes to the end of a log file.
-    ///
-    /// # Errors
-    /// [`ProcessError`].
     pub fn start(
         name: &str,
         namespace: &Namespace,
@@ -69,9 +66,6 @@ impl NodeProcess {
     }
 
     /// Starts a program in the namespace of the calling thread.
-    ///
-    /// # Errors
-    /// [`ProcessError`].
     pub fn start_here(
         name: &str,
         run: &str,
@@ -102,15 +96,11 @@ impl NodeProcess {
     }
 
     /// Returns the process id.
-    #[must_use]
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
     /// Kills the process as `kill -9` does, and waits until it is gone.
-    ///
-    /// # Errors
-    /// [`ProcessError`].
     pub fn kill(mut self) -> Result<ExitStatus, ProcessError> {
         self.child
             .kill()
@@ -121,18 +111,12 @@ impl NodeProcess {
     }
 
     /// Asks the process to stop, and waits.
-    ///
-    /// # Errors
-    /// [`ProcessError`].
     pub async fn stop(mut self, within: Duration) -> Result<ExitStatus, ProcessError> {
         self.signal(Signal::TERM, "stop")?;
         self.ended(within).await
     }
 
     /// Waits until the process ends by itself.
-    ///
-    /// # Errors
-    /// [`ProcessError`].
     pub async fn ended(&mut self, within: Duration) -> Result<ExitStatus, ProcessError> {
         let until = Instant::now() + within;
         while Instant::now() < until {
@@ -151,9 +135,6 @@ impl NodeProcess {
     }
 
     /// Returns how the process ended, if it did.
-    ///
-    /// # Errors
-    /// [`ProcessError`].
     pub fn status(&mut self) -> Result<Option<ExitStatus>, ProcessError> {
         self.child
             .try_wait()
@@ -161,23 +142,16 @@ impl NodeProcess {
     }
 
     /// Stops the process in its tracks until [`Self::resume`].
-    ///
-    /// # Errors
-    /// [`ProcessError`].
     pub fn pause(&self) -> Result<(), ProcessError> {
         self.signal(Signal::STOP, "pause")
     }
 
     /// Resumes the process.
-    ///
-    /// # Errors
-    /// [`ProcessError`].
     pub fn resume(&self) -> Result<(), ProcessError> {
         self.signal(Signal::CONT, "resume")
     }
 
     /// Tells whether the system says that the process is stopped.
-    #[must_use]
     pub fn is_paused(&self) -> bool {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.id())).unwrap_or_default();
         stat.rsplit_once(") ")
@@ -185,7 +159,6 @@ impl NodeProcess {
     }
 
     /// Returns the resident memory, in bytes.
-    #[must_use]
     pub fn resident_bytes(&self) -> Option<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.id())).ok()?;
         let line = status

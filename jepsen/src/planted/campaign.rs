@@ -184,7 +184,6 @@ fn noticed(verdict: &Path) -> Result<Noticed> {
 }
 
 /// Shows findings as a table in Markdown.
-#[must_use]
 pub fn table(findings: &[Finding]) -> String {
     let mut table = "| bug | what is wrong | faults | noticed by | seeds | seconds |\n\
                      |---|---|---|---|---|---|\n"

@@ -53,7 +53,7 @@ impl LaneProgress {
         !pace.is_over() || !self.tried.contains(&planned.fault)
     }
 
-    fn note(&mut self, planned: &Planned, seen: &FaultOutcome) {
+    fn update(&mut self, planned: &Planned, seen: &FaultOutcome) {
         self.tried.insert(planned.fault);
         if seen.is_seen() {
             self.seen.insert(planned.fault);
@@ -86,7 +86,7 @@ pub(super) async fn network(
     for fault in &planned {
         sleep_until(pace.began + fault.at).await;
         if progress.wants(fault, pace) {
-            progress.note(fault, &over_network(&lane, fault, pace).await?);
+            progress.update(fault, &over_network(&lane, fault, pace).await?);
         }
     }
     for fault in progress.retries(&planned) {
@@ -124,7 +124,7 @@ pub(super) async fn nodes(
             .hold((pace.began + fault.at).saturating_duration_since(Instant::now()))
             .await?;
         if progress.wants(fault, pace) {
-            progress.note(fault, &over_nodes(&mut lane, fault, pace).await?);
+            progress.update(fault, &over_nodes(&mut lane, fault, pace).await?);
         }
     }
     for fault in progress.retries(&planned) {
@@ -175,7 +175,7 @@ pub(super) async fn relay(
         )
         .await?;
         if progress.wants(fault, pace) {
-            progress.note(fault, &over_relay(lane, fault, pace).await?);
+            progress.update(fault, &over_relay(lane, fault, pace).await?);
         } else {
             break;
         }

@@ -26,8 +26,7 @@ pub struct Measures {
 
 impl Measures {
     /// Takes the figures from a history.
-    #[must_use]
-    pub fn of(history: &History, heal_to_same_state_ms: Option<u64>) -> Self {
+    pub fn from_history(history: &History, heal_to_same_state_ms: Option<u64>) -> Self {
         let appends = history
             .operations
             .iter()

@@ -64,8 +64,7 @@ pub struct Verdict {
 impl Verdict {
     /// Rules over a run: `trouble` is what kept the harness from doing its part, or the nodes from
     /// coming back.
-    #[must_use]
-    pub fn of(
+    pub fn new(
         order: &RunOptions,
         history: &History,
         measures: Measures,

@@ -32,7 +32,7 @@ pub(super) async fn run(stage: &mut ScenarioCluster, address: &str) -> Result<()
     for lane in 0..2 {
         writers.spawn(send(
             stage.collector("gateway", lane)?,
-            EventSource::of(&format!("lane-{lane}")),
+            EventSource::for_session(&format!("lane-{lane}")),
             newest.clone(),
         ));
     }
@@ -45,7 +45,7 @@ pub(super) async fn run(stage: &mut ScenarioCluster, address: &str) -> Result<()
     let (mut size, mut acknowledged) = (0, 0);
     for purpose in PURPOSES {
         acknowledged = beyond(size + stage.rng.between(BUNDLE, 2 * BUNDLE)).await?;
-        size = back_up(stage, (address, purpose), size).await?;
+        size = back_up(stage, address, purpose, size).await?;
     }
     stage.all_have(beyond(size + 20).await?).await?;
     stage
@@ -106,7 +106,8 @@ pub(super) async fn run(stage: &mut ScenarioCluster, address: &str) -> Result<()
 /// Extends the backup, which has `had` entries, and returns its size.
 async fn back_up(
     stage: &mut ScenarioCluster,
-    (address, purpose): (&str, &str),
+    address: &str,
+    purpose: &str,
     had: u64,
 ) -> Result<u64> {
     let told: serde_json::Value = serde_json::from_str(

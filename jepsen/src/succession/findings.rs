@@ -56,7 +56,6 @@ pub struct Findings {
 
 impl Findings {
     /// Returns whether the scenario finished with every predicate holding.
-    #[must_use]
     pub fn holds(&self) -> bool {
         self.broken.is_empty() && self.unfinished.is_none()
     }

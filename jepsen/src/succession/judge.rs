@@ -96,7 +96,7 @@ pub(super) async fn read(client: &Client, log: u32) -> Result<Vec<Bytes>> {
         follow: false,
     };
     let call = |link: Link| async move { link.audit_api().read_entries(request).await };
-    let (mut runs, mut entries) = (client.of_log(log).call(call).await?, Vec::new());
+    let (mut runs, mut entries) = (client.for_log(log).call(call).await?, Vec::new());
     while let Some(run) = runs.message().await? {
         entries.extend(run.entries);
     }
@@ -270,7 +270,7 @@ pub(super) async fn check_forgeries(stage: &mut ScenarioCluster, by: &[usize]) -
             root: LogHash::leaf(b"another past"),
         }
         .note_text();
-        let mut lines = vec![NoteSignature::of_log(
+        let mut lines = vec![NoteSignature::by_log(
             log,
             &key("log")?.sign(text.as_bytes()).to_bytes(),
         )];
@@ -281,7 +281,7 @@ pub(super) async fn check_forgeries(stage: &mut ScenarioCluster, by: &[usize]) -
         {
             let signature =
                 key(&stage.node(place)?.name)?.sign(&cosignature_signed_bytes(1, &text));
-            lines.push(NoteSignature::of_cosigner(
+            lines.push(NoteSignature::by_cosigner(
                 &node.key,
                 1,
                 &signature.to_bytes(),

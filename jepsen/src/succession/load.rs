@@ -34,7 +34,7 @@ pub(super) struct EventSource {
 }
 
 impl EventSource {
-    pub(super) fn of(session: &str) -> Self {
+    pub(super) fn for_session(session: &str) -> Self {
         Self {
             session: session.to_owned(),
             ..Self::default()
@@ -51,7 +51,7 @@ impl EventSource {
                 .take(16)
                 .collect();
             self.ids.push(event_id.clone());
-            let key = SourceKey::of("succession", &[&event_id]);
+            let key = SourceKey::new("succession", &[&event_id]);
             let note = Body::Annotation(v1::Annotation {
                 key: "word".to_owned(),
                 value: name,
@@ -148,7 +148,7 @@ pub(super) async fn write(
     newest: watch::Sender<u64>,
 ) -> WriterReport {
     let mut written = WriterReport {
-        source: EventSource::of(&format!("{style:?}").to_lowercase()),
+        source: EventSource::for_session(&format!("{style:?}").to_lowercase()),
         pause: Duration::ZERO,
         errors: Vec::new(),
     };

@@ -43,7 +43,10 @@ pub(super) async fn run(
 ) -> Result<()> {
     judge::put_in_force(stage).await?;
     stage.register("unaware").await?;
-    let (mut source, mut collector) = (EventSource::of("steady"), stage.collector("gateway", 0)?);
+    let (mut source, mut collector) = (
+        EventSource::for_session("steady"),
+        stage.collector("gateway", 0)?,
+    );
     let last = write(stage, &mut collector, &mut source).await?;
     let leader = stage.all_have(last).await?;
     let survivor = if kind == SurvivorState::Uncommitted {
@@ -87,7 +90,7 @@ pub(super) async fn run(
     stage
         .findings
         .count("events restored", collector.lost_sources() as u64);
-    let mut unaware = EventSource::of("unaware");
+    let mut unaware = EventSource::for_session("unaware");
     match afterwards {
         AfterRecovery::Grows => grow(stage).await?,
         AfterRecovery::OneReturns => {

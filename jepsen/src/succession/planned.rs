@@ -109,7 +109,7 @@ pub(super) async fn run(stage: &mut ScenarioCluster, changes: &[Option<KillPoint
 /// Leaves a journal with a batch that the log has taken, and without its receipt.
 async fn crash_before_a_receipt(stage: &ScenarioCluster) -> Result<EventSource> {
     let (mut source, mut collector, client) = (
-        EventSource::of("asleep"),
+        EventSource::for_session("asleep"),
         stage.collector("gateway", ASLEEP)?,
         stage.client("gateway")?,
     );

@@ -66,8 +66,8 @@ impl ScenarioCluster {
         );
         fs::copy(plan.policy(), plan.root.join("first.policy"))?;
         let (cluster, lot) = (
-            Cluster::of(plan, binaries.clone()),
-            Random::of(seed, "succession"),
+            Cluster::new(plan, binaries.clone()),
+            Random::new(seed, "succession"),
         );
         let mut stage = Self {
             cluster,

@@ -33,7 +33,7 @@ pub async fn await_agreement(
     within: Duration,
     recorder: &Recorder,
 ) -> Result<Option<u64>, WorkloadError> {
-    let reach = NodeConnections::of(&Profile::load(profile)?, nodes)?;
+    let reach = NodeConnections::new(&Profile::load(profile)?, nodes)?;
     let until = Instant::now() + within;
     for seat in reach.seats().iter().cycle() {
         let mut control = seat.link.control_api();
@@ -67,7 +67,7 @@ pub async fn read_everything(
     within: Duration,
     recorder: &Recorder,
 ) -> Result<(), WorkloadError> {
-    let reach = NodeConnections::of(&Profile::load(profile)?, nodes)?;
+    let reach = NodeConnections::new(&Profile::load(profile)?, nodes)?;
     let mut actor = recorder.actor();
     for seat in reach.seats() {
         let open = actor

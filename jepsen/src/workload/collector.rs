@@ -71,7 +71,7 @@ impl Collector {
     pub(super) fn new(stage: WorkloadContext, lane: RegisteredLane) -> Self {
         let name = lane.chain.id.collector.clone();
         Self {
-            rng: Random::of(stage.seed, &name),
+            rng: Random::new(stage.seed, &name),
             maker: EventGenerator::new(
                 stage.seed,
                 &name,

@@ -19,7 +19,7 @@ pub(super) struct NodeConnection {
 pub(super) struct NodeConnections(Arc<[NodeConnection]>);
 
 impl NodeConnections {
-    pub(super) fn of(profile: &Profile, nodes: &[NodeId]) -> Result<Self, WorkloadError> {
+    pub(super) fn new(profile: &Profile, nodes: &[NodeId]) -> Result<Self, WorkloadError> {
         if profile.endpoints.len() != nodes.len() {
             return Err(WorkloadError::OtherNodes {
                 nodes: nodes.len(),

@@ -51,7 +51,6 @@ pub const DEFINITE_REFUSALS: [Reason; 35] = [
 pub const PERMANENT_REFUSALS: [Reason; 2] = [Reason::EpochClosed, Reason::EpochFenced];
 
 /// Returns the reason that a node gave, and a value that stands with it.
-#[must_use]
 pub fn refusal_of(status: &Status, value: &str) -> Option<(String, Option<u64>)> {
     let info = status.get_details_error_info()?;
     let number = info.metadata.get(value).and_then(|text| text.parse().ok());
@@ -59,7 +58,6 @@ pub fn refusal_of(status: &Status, value: &str) -> Option<(String, Option<u64>)>
 }
 
 /// Classifies the result of a write: done, definitely not done, or unknown.
-#[must_use]
 pub fn write_outcome(answer: Result<Answer, Status>) -> Outcome {
     let status = match answer {
         Ok(answer) => return Outcome::Ok { answer },

@@ -54,7 +54,7 @@ pub(super) fn add_collectors(
             .add_client(&id)
             .map_err(|source| WorkloadError::Identity { what, source })?;
         let key = Arc::new(SigningKey::from_bytes(
-            &Digest::of(format!("{seed}/{id}").as_bytes()).0,
+            &Digest::from_bytes(format!("{seed}/{id}").as_bytes()).0,
         ));
         Ok(CollectorIdentity { id, profile, key })
     };
@@ -187,7 +187,7 @@ pub(super) async fn register(
         register_one(stage, &mut actor, admin, &identity.id, &signed)
             .await
             .map_err(|reason| refused(&reason))?;
-        let reach = NodeConnections::of(&Profile::load(&identity.profile)?, &config.nodes)?;
+        let reach = NodeConnections::new(&Profile::load(&identity.profile)?, &config.nodes)?;
         lanes.push(RegisteredLane {
             chain: LaneChain::new(&config.origin, &identity.id, 0, Arc::clone(&identity.key)),
             connections: reach,

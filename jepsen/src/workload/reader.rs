@@ -24,7 +24,7 @@ const STATUS_EVERY_MS: u64 = 400;
 
 pub(super) async fn run(stage: WorkloadContext, reach: NodeConnections, number: usize) {
     let mut reader = Reader {
-        rng: Random::of(stage.seed, &format!("reader {number}")),
+        rng: Random::new(stage.seed, &format!("reader {number}")),
         actor: stage.recorder.actor(),
         known: 1,
         context: stage,

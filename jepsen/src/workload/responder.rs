@@ -19,7 +19,7 @@ use crate::{
 
 pub(super) async fn run(stage: WorkloadContext, admin: NodeConnections, operators: Operators) {
     let mut responder = Responder {
-        rng: Random::of(stage.seed, "responder"),
+        rng: Random::new(stage.seed, "responder"),
         actor: stage.recorder.actor(),
         context: stage,
         admin,

@@ -35,7 +35,7 @@ enum WatchKind {
 
 async fn run(stage: WorkloadContext, reach: NodeConnections, number: usize, follows: WatchKind) {
     let mut watcher = Watcher {
-        rng: Random::of(stage.seed, &format!("watcher {number} {follows:?}")),
+        rng: Random::new(stage.seed, &format!("watcher {number} {follows:?}")),
         actor: stage.recorder.actor(),
         next: 0,
         follows,

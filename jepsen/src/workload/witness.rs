@@ -50,7 +50,7 @@ pub(super) fn spawn(
         let file = directory.join(format!("witness-{}.checkpoint", seat.node.0));
         board.send_replace(load(&file));
         let witness = Witness {
-            rng: Random::of(stage.seed, &format!("witness {place}")),
+            rng: Random::new(stage.seed, &format!("witness {place}")),
             actor: stage.recorder.actor(),
             context: stage.clone(),
             connections: reach.clone(),

@@ -76,12 +76,12 @@ async fn with_recordings_rules_find_all_incidents() {
     world.activate();
     let lines = lines();
     // A reservation that the ledger has never seen: only its result can tell whose it is.
-    let unknown = AlteredRun::of(&lines, "unknown", ForeignAccess::ReadThenCancel);
+    let unknown = AlteredRun::new(&lines, "unknown", ForeignAccess::ReadThenCancel);
     world.import_lines(&[&unknown.line]);
     world.import_lines(&lines);
     // The same reservation in runs of their own: by now the ledger knows whose it is.
-    let known = AlteredRun::of(&lines, "known", ForeignAccess::ReadThenCancel);
-    let blind = AlteredRun::of(&lines, "blind", ForeignAccess::CancelOnly);
+    let known = AlteredRun::new(&lines, "known", ForeignAccess::ReadThenCancel);
+    let blind = AlteredRun::new(&lines, "blind", ForeignAccess::CancelOnly);
     world.import_lines(&[&known.line, &blind.line]);
 
     let recorded = world.recorded().await;

@@ -3,5 +3,3 @@
 pub(crate) mod evil;
 pub(crate) mod log_changes;
 pub(crate) mod planted;
-
-use super::*;

@@ -14,9 +14,3 @@ mod faults;
 mod gateway;
 mod planting;
 mod recorded;
-
-pub(crate) use faults::planted;
-
-pub(crate) use faults::log_changes;
-
-pub(crate) use faults::evil;

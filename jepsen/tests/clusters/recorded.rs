@@ -46,7 +46,7 @@ impl RecordedCluster {
         let header = RunHeader::now(SEED, ORIGIN, TENANT, nodes().to_vec(), scheduled, "a test");
         let recorder = Recorder::create(&file, header).unwrap();
         let config =
-            WorkloadConfig::of_plan(&cluster.plan, SEED, "a-", WorkloadShape::USUAL).unwrap();
+            WorkloadConfig::from_plan(&cluster.plan, SEED, "a-", WorkloadShape::USUAL).unwrap();
         let workloads = workload::start(config, recorder.clone()).await.unwrap();
         Self {
             cluster,

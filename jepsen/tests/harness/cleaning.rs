@@ -37,7 +37,7 @@ impl LeftoverResources {
         namespaces: 0,
     };
 
-    fn of(run: &str, directory: &Path) -> Self {
+    fn find(run: &str, directory: &Path) -> Self {
         let directory = directory.to_str().unwrap();
         let variable = format!("{RUN_VARIABLE}={run}");
         let environments = fs::read_dir("/proc")
@@ -115,7 +115,7 @@ fn under_way(directory: &Path) -> (Child, String) {
         assert!(
             Instant::now() < until,
             "the nodes did not come up: {:?}",
-            LeftoverResources::of(&run, directory)
+            LeftoverResources::find(&run, directory)
         );
         std::thread::sleep(Duration::from_millis(50));
     }
@@ -152,20 +152,20 @@ fn guard_cleans_up_after_a_killed_harness() {
     let directory = root.path().canonicalize().unwrap().join("run");
     let (mut child, run) = under_way(&directory);
     assert_eq!(
-        LeftoverResources::of(&run, &directory),
+        LeftoverResources::find(&run, &directory),
         EVERYTHING,
         "there is something to remove"
     );
     child.kill().unwrap();
     child.wait().unwrap();
     let until = Instant::now() + GONE_WITHIN;
-    while LeftoverResources::of(&run, &directory) != LeftoverResources::NONE
+    while LeftoverResources::find(&run, &directory) != LeftoverResources::NONE
         || Path::new(MARKS).join(&run).exists()
     {
         assert!(
             Instant::now() < until,
             "left over: {:?}",
-            LeftoverResources::of(&run, &directory)
+            LeftoverResources::find(&run, &directory)
         );
         std::thread::sleep(Duration::from_millis(50));
     }
@@ -183,13 +183,13 @@ fn next_run_cleans_up_after_a_killed_guard() {
     child.kill().unwrap();
     child.wait().unwrap();
     assert_eq!(
-        LeftoverResources::of(&run, &directory),
+        LeftoverResources::find(&run, &directory),
         EVERYTHING,
         "there is something to remove"
     );
     assert!(harness(&["clean"]).status().unwrap().success());
     assert_eq!(
-        LeftoverResources::of(&run, &directory),
+        LeftoverResources::find(&run, &directory),
         LeftoverResources::NONE
     );
     assert!(!Path::new(MARKS).join(&run).exists());
@@ -205,7 +205,7 @@ fn interrupt_cleans_up_and_live_runs_are_kept() {
     let (mut child, run) = under_way(&directory);
     assert!(harness(&["clean"]).status().unwrap().success());
     assert_eq!(
-        LeftoverResources::of(&run, &directory).processes,
+        LeftoverResources::find(&run, &directory).processes,
         3,
         "a sweep touches no run that lives"
     );
@@ -219,7 +219,7 @@ fn interrupt_cleans_up_and_live_runs_are_kept() {
     let status = child.wait().unwrap();
     assert_eq!(status.code(), Some(1));
     assert_eq!(
-        LeftoverResources::of(&run, &directory),
+        LeftoverResources::find(&run, &directory),
         LeftoverResources::NONE
     );
     assert!(!Path::new(MARKS).join(&run).exists());

@@ -108,7 +108,7 @@ impl<'a> ElectionCluster<'a> {
         };
         let client =
             Client::connect(&Profile::load(&plan.profile("admin")).unwrap(), retry).unwrap();
-        let cluster = Cluster::of(plan, Binaries::beside_current().unwrap());
+        let cluster = Cluster::new(plan, Binaries::beside_current().unwrap());
         let mut world = Self {
             cluster,
             hosts,
@@ -205,7 +205,7 @@ impl<'a> ElectionCluster<'a> {
 
 fn restart_the_leader(first: u64, cause: Cause) {
     let _alone = alone();
-    let (root, net) = (tempfile::tempdir().unwrap(), TestNetwork::of(4));
+    let (root, net) = (tempfile::tempdir().unwrap(), TestNetwork::with_places(4));
     let restarts = std::env::var(MORE)
         .ok()
         .and_then(|number| number.parse().ok())

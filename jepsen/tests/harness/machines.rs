@@ -88,7 +88,10 @@ impl Machines {
             .into_iter()
             .find(|path| path.exists())
             .expect("libfaketime is installed by make setup");
-        let (net, root) = (TestNetwork::of(PLACES.len()), tempfile::tempdir().unwrap());
+        let (net, root) = (
+            TestNetwork::with_places(PLACES.len()),
+            tempfile::tempdir().unwrap(),
+        );
         let places = PLACES
             .iter()
             .map(|name| (*name).to_owned())

@@ -24,7 +24,7 @@ pub(crate) struct TestNetwork {
 }
 
 impl TestNetwork {
-    pub(crate) fn of(places: usize) -> Self {
+    pub(crate) fn with_places(places: usize) -> Self {
         let mark = RunMark::place(std::path::Path::new("/nonexistent")).unwrap();
         let namespaces: Vec<Namespace> = (0..places)
             .map(|port_index| Namespace::create(&format!("{}-{port_index}", mark.name())).unwrap())
@@ -79,7 +79,7 @@ fn arrives(from: &UdpSocket, to: &UdpSocket, port_index: usize) -> bool {
 #[test]
 #[ignore = "needs root"]
 fn one_way_cut_blocks_one_direction_and_heals() {
-    let net = TestNetwork::of(3);
+    let net = TestNetwork::with_places(3);
     let sockets: Vec<UdpSocket> = (0..3).map(|port_index| net.udp(port_index)).collect();
     net.set(0, 1, LinkConditions::cut());
     assert!(!arrives(&sockets[0], &sockets[1], 1));
@@ -99,7 +99,7 @@ fn one_way_cut_blocks_one_direction_and_heals() {
 #[test]
 #[ignore = "needs root"]
 fn round_trip_time_sums_both_directions() {
-    let net = TestNetwork::of(2);
+    let net = TestNetwork::with_places(2);
     let (near, far) = (net.udp(0), net.udp(1));
     net.set(
         0,
@@ -127,7 +127,7 @@ fn round_trip_time_sums_both_directions() {
 #[test]
 #[ignore = "needs root"]
 fn packet_loss_matches_the_configured_rate() {
-    let net = TestNetwork::of(2);
+    let net = TestNetwork::with_places(2);
     let (near, far) = (net.udp(0), net.udp(1));
     net.set(
         0,
@@ -152,7 +152,7 @@ fn packet_loss_matches_the_configured_rate() {
 #[test]
 #[ignore = "needs root"]
 fn packets_reorder_only_when_configured() {
-    let net = TestNetwork::of(2);
+    let net = TestNetwork::with_places(2);
     let (near, far) = (net.udp(0), net.udp(1));
     let order = |conditions| {
         net.set(0, 1, conditions);
@@ -192,7 +192,7 @@ fn packets_reorder_only_when_configured() {
 #[test]
 #[ignore = "needs root"]
 fn corrupted_bytes_reach_the_receiver() {
-    let net = TestNetwork::of(2);
+    let net = TestNetwork::with_places(2);
     let listener = net.namespaces[1]
         .inside(|| TcpListener::bind(address(1)).unwrap())
         .unwrap();
@@ -222,7 +222,7 @@ fn corrupted_bytes_reach_the_receiver() {
 #[test]
 #[ignore = "needs root"]
 fn namespace_is_isolated_except_for_the_switch() {
-    let net = TestNetwork::of(2);
+    let net = TestNetwork::with_places(2);
     let devices = net.namespaces[0]
         .inside(|| std::fs::read_to_string("/proc/thread-self/net/dev").unwrap())
         .unwrap();

@@ -19,7 +19,6 @@ const FOUNDING: &str = "A new ledger on empty machines";
 const ISSUER: &str = "https://idp.example";
 /// What the manual says to keep.
 const KEPT: [&str; 6] = [
-    "cluster",
     "backup",
     "backup-keys",
     "roots",

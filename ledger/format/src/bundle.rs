@@ -73,7 +73,6 @@ pub const NO_TOOL_MAPS: [u8; 32] = [
 ];
 
 /// Digests the tool maps of a bundle. It stays the same when only the rules change.
-#[must_use]
 pub fn tool_maps_digest(bundle: &v1::RuleBundle) -> [u8; 32] {
     let maps = bundle
         .files
@@ -87,9 +86,6 @@ pub fn tool_maps_digest(bundle: &v1::RuleBundle) -> [u8; 32] {
 }
 
 /// Inflates a whole stream, and checks it against the list of its files.
-///
-/// # Errors
-/// [`MalformedBundle`].
 pub fn unpack_bundle(
     listed: &[v1::BundledFile],
     deflated: &[u8],

@@ -10,7 +10,6 @@ use crate::{is_currency, is_identifier, is_token_access};
 /// Returns the first invalid part of an event with its requirement; `None` if all are valid. An id
 /// is 1 to 256 bytes without control characters. The ledger records an invalid event as rejected,
 /// with the field.
-#[must_use]
 pub fn misformed(event: &v1::Event) -> Option<&'static str> {
     PARTS
         .iter()

@@ -2,7 +2,6 @@
 
 /// Matches `*` and `?`, and ignores the case of ASCII letters. The time is at most the product of
 /// the two lengths.
-#[must_use]
 pub fn matches_glob(glob: &str, text: &str) -> bool {
     let (glob, text) = (glob.as_bytes(), text.as_bytes());
     let (mut in_glob, mut in_text, mut retry) = (0, 0, None);

@@ -19,7 +19,6 @@ pub const EXIT_CODE: &str = "exit_code_";
 
 /// Returns whether a string is a valid identifier: non-empty, within the length limit, without
 /// control characters.
-#[must_use]
 #[inline]
 pub fn is_identifier(text: &str) -> bool {
     !text.is_empty() && text.len() <= ID_BYTES_MAX && !has_control(text)
@@ -27,7 +26,6 @@ pub fn is_identifier(text: &str) -> bool {
 
 /// Returns whether a token can have an audience and scopes. A scope has no blank, quote or
 /// backslash (RFC 6749, section 3.3).
-#[must_use]
 pub fn is_token_access(audience: &str, scopes: &[String]) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\\');
     let is_scope = |scope: &String| is_identifier(scope) && scope.bytes().all(is_plain);
@@ -38,7 +36,6 @@ pub fn is_token_access(audience: &str, scopes: &[String]) -> bool {
 }
 
 /// Returns whether a text has the form of a currency code of ISO 4217.
-#[must_use]
 pub fn is_currency(code: &str) -> bool {
     code.len() == 3 && code.bytes().all(|letter| letter.is_ascii_uppercase())
 }

@@ -44,7 +44,7 @@ pub(crate) fn record(
 
     Ok(tx.ledger.log.append(
         tx.writes,
-        EntryDraft::of(Body::AccessRecorded(access.clone())),
+        EntryDraft::from_body(Body::AccessRecorded(access.clone())),
     ))
 }
 

@@ -185,10 +185,10 @@ fn raise_version(
     versions::check_raise(request, tx.ledger.log.version)?;
 
     if !Feature::EntryKinds.is_in(tx.ledger.log.version) && Feature::EntryKinds.is_in(request.to) {
-        erasure::note_upgrade(tx.writes, index);
+        erasure::record_upgrade(tx.writes, index);
     }
     if !Feature::Relations.is_in(tx.ledger.log.version) && Feature::Relations.is_in(request.to) {
-        link_keys::note_upgrade(tx.writes, index);
+        link_keys::record_upgrade(tx.writes, index);
     }
     tx.ledger.log.version = request.to;
     Ok(())

@@ -47,7 +47,6 @@ pub(crate) enum ApprovalStatus {
 
 /// Returns the digest that an approval references: that of one exact action by an agent in a
 /// session.
-#[must_use]
 pub fn approval_digest(
     tenant: &str,
     session: &str,
@@ -65,7 +64,7 @@ pub fn approval_digest(
 impl ApprovalRequest {
     /// Returns the approval request for an event. Only an intent with an argument digest can be
     /// approved; otherwise the approval would cover anything the tool can do.
-    pub(crate) fn of(
+    pub(crate) fn load(
         writes: &WriteSet<'_>,
         event: &v1::Event,
         agent: &str,
@@ -153,7 +152,8 @@ impl ApprovalRequest {
         writes: &mut WriteSet<'_>,
         rules: Vec<String>,
         index: EntryIndex,
-        (now, version): (UnixNanos, u32),
+        now: UnixNanos,
+        version: u32,
     ) {
         let previous = self.row.clone();
 

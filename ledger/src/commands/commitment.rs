@@ -51,15 +51,15 @@ pub(crate) fn commit(
         key::entry(tx.ledger.log.next()),
         commitment.encode_to_vec(),
     );
-    let index = tx
-        .ledger
-        .log
-        .append(tx.writes, EntryDraft::of(Body::StateCommitment(commitment)));
+    let index = tx.ledger.log.append(
+        tx.writes,
+        EntryDraft::from_body(Body::StateCommitment(commitment)),
+    );
 
     if let Some(end) = tx.ledger.log.end.clone() {
         tx.ledger
             .log
-            .append(tx.writes, EntryDraft::of(Body::LogEnded(end)));
+            .append(tx.writes, EntryDraft::from_body(Body::LogEnded(end)));
     }
     Ok(index)
 }

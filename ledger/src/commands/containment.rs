@@ -16,11 +16,11 @@ use std::collections::BTreeMap;
 use proofline_proto::{feature::Feature, v1};
 use v1::{ContainmentChange, TargetKind};
 
-pub(crate) use self::ancestors::{note_spawn, note_too_deep, with_ancestors};
+pub(crate) use self::ancestors::{record_spawn, record_too_deep, with_ancestors};
 pub(crate) use self::cover::{
     Coverage, CoverageLookup, cases, cover, cover_of_event, cover_of_subject,
 };
-pub(crate) use self::hand_offs::{note_hand_off, senders};
+pub(crate) use self::hand_offs::{record_hand_off, senders};
 use crate::commands::incidents;
 use crate::commands::outbox;
 use crate::commands::owner::Owner::{self, OfContainment};
@@ -43,7 +43,7 @@ use crate::storage::writes::WriteSet;
 
 commands! { |tx, context|
     [1 Responder from 1, 4 if is_person(request.target.as_ref()), 2 if request.with_identities]
-    Contain(request) of Owner::of_target(request.target.as_ref()), changes NoSigner =>
+    Contain(request) of Owner::from_target(request.target.as_ref()), changes NoSigner =>
         contain(tx, request, context.index);
     [2 Responder from 1]
     Release(request) of OfContainment(request.containment_id), changes NoSigner =>
@@ -57,7 +57,7 @@ const OTHER_SESSIONS_MAX: usize = 1_000;
 
 /// Indexes the event that becomes entry `index` under its containments, for `AfterContainment`
 /// queries.
-pub(crate) fn note_covered(writes: &mut WriteSet<'_>, cover: &Coverage, index: EntryIndex) {
+pub(crate) fn index_covered(writes: &mut WriteSet<'_>, cover: &Coverage, index: EntryIndex) {
     for case in cover.all.iter().take(CONTAINMENT_CASES_MAX) {
         writes.put_bytes(
             Table::AfterContainment,
@@ -69,7 +69,7 @@ pub(crate) fn note_covered(writes: &mut WriteSet<'_>, cover: &Coverage, index: E
 
 /// Indexes the next entry, a rejection for a sealed session, under the session and under the
 /// containments that cover it.
-pub(crate) fn note_rejected(
+pub(crate) fn record_rejected(
     tx: &mut Tx<'_, '_>,
     tenant: &str,
     session: &str,
@@ -95,7 +95,7 @@ pub(crate) fn note_rejected(
         ..Default::default()
     };
     let cover = cover(tx.ledger, tx.writes, &named, "")?;
-    note_covered(tx.writes, &cover, index);
+    index_covered(tx.writes, &cover, index);
     Ok(())
 }
 
@@ -104,14 +104,14 @@ pub(crate) fn note_rejected(
 ///
 /// An agent could name any credential, so a self-reported one can only get its own session stopped,
 /// from apply version 3 on.
-pub(crate) fn note(
+pub(crate) fn record_identities(
     tx: &mut Tx<'_, '_>,
     event: &v1::Event,
     agent: &str,
     cover: &Coverage,
 ) -> Result<(), StoreFault> {
     let is_self_reported = event.vantage() == v1::Vantage::SelfReported;
-    let Some(claim) = SessionClaim::of(event) else {
+    let Some(claim) = SessionClaim::from_event(event) else {
         return Ok(());
     };
     if is_self_reported && !Feature::SelfReportedCredentials.is_in(tx.ledger.log.version) {
@@ -143,7 +143,7 @@ pub(crate) fn note(
             shown
                 .iter()
                 .filter(|(kind, _)| *kind == TargetKind::Credential)
-                .for_each(|(_, id)| session.note_reported_use(tx.writes, id));
+                .for_each(|(_, id)| session.record_reported_use(tx.writes, id));
         }
         return Ok(());
     }
@@ -153,7 +153,7 @@ pub(crate) fn note(
         .sessions
         .find(tx.writes, &key::scoped(claim.tenant, claim.id))?
     {
-        let new = session.note_uses(tx.writes, &shown, tokens(event, tx.ledger.log.version));
+        let new = session.record_uses(tx.writes, &shown, tokens(event, tx.ledger.log.version));
         if Feature::SessionsByIdentity.is_in(tx.ledger.log.version) {
             let member = tx.writes.member(claim.id);
             for (kind, id) in new {
@@ -320,7 +320,7 @@ fn begin(
     };
     incidents::hold(tx, &hold);
 
-    incidents::note_containment(tx.writes, &requested.tenant_id, incident_id, id)?;
+    incidents::link_containment(tx.writes, &requested.tenant_id, incident_id, id)?;
     Ok(id)
 }
 
@@ -570,7 +570,7 @@ pub(crate) fn record_changes(tx: &mut Tx<'_, '_>) -> Result<(), StoreFault> {
             tx.writes,
             EntryDraft {
                 session,
-                ..EntryDraft::of(v1::entry_core::Body::Containment(change))
+                ..EntryDraft::from_body(v1::entry_core::Body::Containment(change))
             },
         );
         tx.ledger.complete_many(tx.writes);

@@ -109,7 +109,7 @@ fn erase_or_defer(
         command: Some(signed.clone()),
         hold_id: hold,
     });
-    let recorded = log.append(writes, EntryDraft::of(body));
+    let recorded = log.append(writes, EntryDraft::from_body(body));
     Err(deferral(&context.command.action, hold, recorded).into())
 }
 
@@ -181,7 +181,7 @@ fn carry_out(
                 ground: String::new(),
                 ..request.clone()
             };
-            (ErasureScope::of_command(request), Some(without_ground))
+            (ErasureScope::from_command(request), Some(without_ground))
         }
     };
 
@@ -333,7 +333,6 @@ fn check_named_event(
 }
 
 /// Builds the command that erases the payloads of an entry, without a ground.
-#[must_use]
 pub fn erasure_of_entry(index: EntryIndex, event: &v1::Event) -> v1::ErasePayloads {
     let mut digests: Vec<_> = event
         .payloads
@@ -358,7 +357,7 @@ pub fn erasure_of_entry(index: EntryIndex, event: &v1::Event) -> v1::ErasePayloa
 
 /// Records the entry that raises the apply version to 3. Earlier events linked neither their owners
 /// nor their sessions to hold targets.
-pub(crate) fn note_upgrade(writes: &mut WriteSet<'_>, index: EntryIndex) {
+pub(crate) fn record_upgrade(writes: &mut WriteSet<'_>, index: EntryIndex) {
     writes.put(
         Table::Erasures,
         UPGRADE_KEY,
@@ -405,7 +404,6 @@ pub(crate) fn deferred_by(
 }
 
 /// Returns the shortest retention under an apply version, in days.
-#[must_use]
 pub const fn retention_floor(version: u32) -> u32 {
     if Feature::ShortRetention.is_in(version) {
         RETENTION_DAYS_MIN

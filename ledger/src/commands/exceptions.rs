@@ -27,17 +27,11 @@ commands! { |tx, context|
 }
 
 /// Returns the exceptions of every tenant that has some.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn exceptions_in_force(store: &impl Store) -> Result<Vec<v1::TenantExceptions>, StoreFault> {
     in_force(&WriteSet::new(store, &mut RowCache::default()))
 }
 
 /// Returns the exceptions in force of one tenant.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn exceptions_of(
     store: &impl Store,
     tenant: &str,
@@ -46,9 +40,6 @@ pub fn exceptions_of(
 }
 
 /// Returns the exceptions that a decision names.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn exceptions_by_digest(
     store: &impl Store,
     digest: &[u8],

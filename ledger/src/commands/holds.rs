@@ -43,10 +43,11 @@ pub(crate) fn end(writes: &mut WriteSet<'_>, target: &v1::Target, hold: u64) {
 
 /// Links each subject of an event's payloads to the event's targets; from apply version 3 on, also
 /// their owners and their session.
-pub(crate) fn note(
+pub(crate) fn link_subjects(
     writes: &mut WriteSet<'_>,
     event: &v1::Event,
-    (agent, inherited_credential): (&str, &str),
+    agent: &str,
+    inherited_credential: &str,
     version: u32,
 ) -> Result<(), StoreFault> {
     // The tenant link makes the subject known even if the event names no other target.
@@ -284,7 +285,7 @@ fn on_any(
             return Ok(HoldLookup::Held(hold));
         }
         if kind == TargetKind::Agent
-            && let Some(product) = products::of(&id, version)
+            && let Some(product) = products::product_name(&id, version)
             && let Some(hold) = on(writes, tenant, kind, product)?
         {
             return Ok(HoldLookup::Held(hold));
@@ -312,7 +313,7 @@ fn on_any(
         }
 
         let bound = bound.unwrap_or_default();
-        let product = products::of(&bound.agent_id, version).map(str::to_owned);
+        let product = products::product_name(&bound.agent_id, version).map(str::to_owned);
         let person = bound.initiator.map(|person| person.key());
         for (kind, id) in above
             .iter()

@@ -29,7 +29,7 @@ commands! { |tx, context|
     AdvanceIncident(request) of Tenant(&request.tenant_id), changes NoSigner =>
         advance(tx.writes, request, context.index, context.now);
     [1 Responder from 1, 4 if is_person(request.target.as_ref())]
-    PlaceHold(request) of Owner::of_target(request.target.as_ref()), changes NoSigner =>
+    PlaceHold(request) of Owner::from_target(request.target.as_ref()), changes NoSigner =>
         place(tx, request, context.index);
     [2 Responder from 1] ReleaseHold(request) of OfHold(request.hold_id), changes NoSigner =>
         release(tx, request, context.index);
@@ -242,7 +242,7 @@ fn keep_hold(writes: &mut WriteSet<'_>, containment: u64) -> Result<(), StoreFau
 }
 
 /// Links a containment to its incident, even if the incident is not yet open.
-pub(crate) fn note_containment(
+pub(crate) fn link_containment(
     writes: &mut WriteSet<'_>,
     tenant: &str,
     incident: &str,

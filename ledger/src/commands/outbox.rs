@@ -29,7 +29,6 @@ use crate::storage::writes::WriteSet;
 
 /// Returns a message's idempotency id, which is the same across nodes, retries and logs of the
 /// ledger.
-#[must_use]
 pub fn message_id(origin: &str, entry: EntryIndex, outlet: &str, ordinal: u32) -> String {
     let mut input = key::text(proofline_proto::logs::split(origin).0);
     input.extend_from_slice(&key::entry(entry));
@@ -239,14 +238,14 @@ impl SignalSubject {
                 .find(writes, &key::scoped(&main.tenant_id, &main.id))?,
             _ => None,
         };
-        Ok(Self::of(
+        Ok(Self::from_target(
             main,
             session.as_ref().map_or("", |session| session.agent()),
             session.as_ref().and_then(|session| session.initiator()),
         ))
     }
 
-    fn of(main: &v1::Target, agent: &str, initiator: Option<&v1::Principal>) -> Self {
+    fn from_target(main: &v1::Target, agent: &str, initiator: Option<&v1::Principal>) -> Self {
         match main.kind() {
             TargetKind::Session => {
                 let initiator = initiator.cloned().unwrap_or_default();
@@ -302,7 +301,6 @@ impl SignalSubject {
 
 /// Returns the messages that an outlet would get about a change. `session` describes the first
 /// target, if that is a session.
-#[must_use]
 pub fn foretell(
     outlet: &v1::Outlet,
     change: &v1::Containment,
@@ -317,7 +315,7 @@ pub fn foretell(
             outlet,
             change,
             main,
-            &SignalSubject::of(main, &session.agent_id, session.initiator.as_ref()),
+            &SignalSubject::from_target(main, &session.agent_id, session.initiator.as_ref()),
         )
     })
 }
@@ -489,7 +487,7 @@ pub(crate) fn deliver(
     tx.ledger.outlet_generation += 1;
     Ok(tx.ledger.log.append(
         tx.writes,
-        EntryDraft::of(Body::OutletDelivery(delivery.clone())),
+        EntryDraft::from_body(Body::OutletDelivery(delivery.clone())),
     ))
 }
 

@@ -26,7 +26,7 @@ use crate::storage::store::Table;
 commands! { |tx, context|
     // Starting or stopping an outbound flow of data requires two signers.
     [2 Registrar from 1, 2 if request.outlet.as_ref().is_some_and(wants_notices)]
-    RegisterOutlet(request) of Owner::of_outlet(request.outlet.as_ref()), changes NoSigner =>
+    RegisterOutlet(request) of Owner::from_outlet(request.outlet.as_ref()), changes NoSigner =>
         register(tx, request.outlet.as_ref(), context.index);
     [2 Registrar from 1] RemoveOutlet(request) of NoTenant, changes NoSigner =>
         remove(tx, request);

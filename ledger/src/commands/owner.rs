@@ -22,15 +22,15 @@ pub enum Owner<'a> {
 }
 
 impl<'a> Owner<'a> {
-    pub(crate) fn of_grant(grant: Option<&'a v1::RoleGrant>) -> Self {
+    pub(crate) fn from_grant(grant: Option<&'a v1::RoleGrant>) -> Self {
         grant.map_or(Self::NoTenant, |grant| Self::Tenant(&grant.tenant_id))
     }
 
-    pub(crate) fn of_target(target: Option<&'a v1::Target>) -> Self {
+    pub(crate) fn from_target(target: Option<&'a v1::Target>) -> Self {
         target.map_or(Self::NoTenant, |target| Self::Tenant(&target.tenant_id))
     }
 
-    pub(crate) fn of_outlet(outlet: Option<&'a v1::Outlet>) -> Self {
+    pub(crate) fn from_outlet(outlet: Option<&'a v1::Outlet>) -> Self {
         outlet.map_or(Self::NoTenant, |outlet| Self::Tenant(&outlet.tenant_id))
     }
 }

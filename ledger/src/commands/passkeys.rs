@@ -38,7 +38,6 @@ const CREDENTIAL_ID_BYTES_MIN: usize = 16;
 
 /// Returns the tenant for which a passkey must be enrolled to sign a command; `None` if no passkey
 /// may sign it.
-#[must_use]
 pub fn passkey_tenant(action: &Action) -> Option<&str> {
     let tenant = match action {
         Action::ResolveApproval(_)

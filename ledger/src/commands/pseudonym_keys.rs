@@ -23,9 +23,6 @@ commands! { |tx, context|
 }
 
 /// Returns what the ledger knows of a tenant's pseudonym keys.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn pseudonym_keys(
     store: &impl Store,
     tenant: &str,

@@ -48,10 +48,10 @@ commands! { |tx, context|
     [1 Registrar from 1] RevokeAgent(request) of Tenant(&request.tenant_id), changes NoSigner =>
         revoke_agent(tx.writes, request);
     [1 Registrar from 1, 3 if is_of_console(request.grant.as_ref())]
-    GrantRole(request) of Owner::of_grant(request.grant.as_ref()), changes NoSigner =>
+    GrantRole(request) of Owner::from_grant(request.grant.as_ref()), changes NoSigner =>
         grant_role(tx.writes, request.grant.as_ref());
     [1 Registrar from 1, 3 if is_of_console(request.grant.as_ref())]
-    RevokeRole(request) of Owner::of_grant(request.grant.as_ref()), changes NoSigner =>
+    RevokeRole(request) of Owner::from_grant(request.grant.as_ref()), changes NoSigner =>
         revoke_role(tx.writes, request.grant.as_ref());
     [1 Registrar from 1] DeclarePurpose(request) of Tenant(&request.tenant_id), changes NoSigner =>
         declare_purpose(tx.writes, request);
@@ -553,9 +553,6 @@ pub(crate) fn keep_checkpoint(
 }
 
 /// Returns the keys of the nodes that may cosign, in the order of their ids.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn cosigners(store: &impl Store) -> Result<Vec<v1::NodeKey>, StoreFault> {
     let rows = scan::first_page(store, Table::Nodes, &[], SMALL_TABLE_MAX)?;
     not_retired(rows.into_iter().map(|row| (row.key, row.value)))

@@ -56,7 +56,7 @@ fn seal(
     }
 
     if Feature::KeptReports.is_in(tx.ledger.log.version) {
-        let open = OpenCalls::of(&tx.ledger.log, tx.writes, request, session.span())?;
+        let open = OpenCalls::load(&tx.ledger.log, tx.writes, request, session.span())?;
         let is_idle = open.is_whole && open.rows.is_empty();
         if !is_idle && !request.force {
             return Err(Refusal::OpenCalls {
@@ -80,7 +80,7 @@ struct OpenCalls {
 }
 
 impl OpenCalls {
-    fn of(
+    fn load(
         log: &Log,
         writes: &WriteSet<'_>,
         session: &v1::SealSession,

@@ -73,7 +73,7 @@ pub(crate) fn listeners(
 
     let found: Arc<[NoticeSubscriber]> = outlet_rows::all(writes)?
         .values()
-        .filter_map(|row| NoticeSubscriber::of(row.outlet.as_ref()?))
+        .filter_map(|row| NoticeSubscriber::from_outlet(row.outlet.as_ref()?))
         .collect();
     ledger.listeners = Some(Arc::clone(&found));
     Ok(found)

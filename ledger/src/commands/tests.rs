@@ -278,7 +278,8 @@ fn command_is_indexed_by_all_it_names() {
             core: core.encode_to_vec().into(),
             session_root: Vec::new(),
         };
-        let verified = EntryKeys::of(&LogEntry::parse(&entry.encode_to_vec()).unwrap()).carried;
+        let verified =
+            EntryKeys::from_entry(&LogEntry::parse(&entry.encode_to_vec()).unwrap()).carried;
         let verified: BTreeSet<_> = verified
             .into_iter()
             .map(|key| (key.dimension, key.tenant_id, key.value))
@@ -298,12 +299,12 @@ fn command_tenants_match_the_verifier() {
         message, action, ..
     } in every_command()
     {
-        let expected = match (owner_of(&action), Referent::of(&action)) {
+        let expected = match (owner_of(&action), Referent::from_action(&action)) {
             (Owner::Tenant(tenant), _) => tenant.to_owned(),
             (_, Some(_)) => "looked up".to_owned(),
             (_, None) => "*".to_owned(),
         };
-        let tenant_id = Referent::of(&action)
+        let tenant_id = Referent::from_action(&action)
             .map(|_| expected.clone())
             .unwrap_or_default();
         let signed = v1::SignedCommand {
@@ -327,7 +328,7 @@ fn command_tenants_match_the_verifier() {
         }
         .encode_to_vec();
         let verified =
-            proofline_verifier::EntryKinds::of(&LogEntry::parse(&exact).unwrap(), &exact);
+            proofline_verifier::EntryKinds::from_entry(&LogEntry::parse(&exact).unwrap(), &exact);
         assert_eq!(
             (verified.tenant, verified.kinds),
             (Some(tenant), vec![kind]),

@@ -49,7 +49,6 @@ impl<H: TreeHash> Default for Frontier<H> {
 impl<H: TreeHash> Frontier<H> {
     /// Restores a frontier of `size` leaves; `None` when the number of peaks cannot be that of such
     /// a tree.
-    #[must_use]
     pub fn restore(size: u64, peaks: Vec<Hash>) -> Option<Self> {
         (u32::try_from(peaks.len()).ok()? == size.count_ones()).then_some(Self {
             size,
@@ -59,13 +58,11 @@ impl<H: TreeHash> Frontier<H> {
     }
 
     /// Returns the number of leaves.
-    #[must_use]
     pub fn size(&self) -> u64 {
         self.size
     }
 
     /// Returns the peaks, greatest subtree first.
-    #[must_use]
     pub fn peaks(&self) -> &[Hash] {
         &self.peaks
     }
@@ -209,7 +206,6 @@ impl<H: TreeHash> Frontier<H> {
     }
 
     /// Returns the root: RFC 6962 section 2.1.
-    #[must_use]
     pub fn root(&self) -> Hash {
         let mut peaks = self.peaks.iter().rev();
         let Some(last) = peaks.next() else {

@@ -22,7 +22,6 @@ impl Hash {
     pub const ZERO: Self = Self([0; 32]);
 
     /// Reads a hash from exactly 32 bytes.
-    #[must_use]
     pub fn from_slice(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
     }
@@ -40,7 +39,7 @@ impl std::fmt::Debug for Hash {
 pub(crate) struct Member(pub(crate) [u8; 16]);
 
 impl Member {
-    pub(crate) fn of(name: &str) -> Self {
+    pub(crate) fn from_name(name: &str) -> Self {
         let [member @ .., _, _, _, _, _, _, _, _, _, _, _, _, _, _, _, _] =
             *blake3::hash(name.as_bytes()).as_bytes();
         Self(member)
@@ -167,25 +166,22 @@ impl ContentHash {
 }
 
 /// Digests the signed bytes of a batch: what the next batch of the lane names as `previous`.
-#[must_use]
 pub fn batch_digest(signed_bytes: &[u8]) -> Hash {
     keyed(&BATCH, &[signed_bytes])
 }
 
 /// Digests the exact bytes of facts.
-#[must_use]
 pub fn facts_digest(facts: &[u8]) -> Hash {
     keyed(&FACTS, &[facts])
 }
 
 /// Digests the exact bytes of the facts of several events, as [`facts_digest`] does of one.
-#[must_use]
 pub(crate) fn facts_digests(inputs: &[impl AsRef<[u8]>]) -> Vec<Hash> {
     MANY_FACTS.texts(inputs)
 }
 
 /// Digests a sequence of length-prefixed strings.
-fn of_texts(context: &LazyLock<ContextKey>, texts: &[&[u8]]) -> Hash {
+fn hash_texts(context: &LazyLock<ContextKey>, texts: &[&[u8]]) -> Hash {
     let mut hasher = Hasher::new_from_context_key(context);
     for text in texts {
         hasher
@@ -197,18 +193,16 @@ fn of_texts(context: &LazyLock<ContextKey>, texts: &[&[u8]]) -> Hash {
 
 /// Digests a rule set: the engine that evaluates it, the schema that it was checked against, its
 /// exact text.
-#[must_use]
 pub(crate) fn rule_set_digest(engine: &str, schema: &str, rules: &str) -> Hash {
-    of_texts(
+    hash_texts(
         &RULES,
         &[engine.as_bytes(), schema.as_bytes(), rules.as_bytes()],
     )
 }
 
 /// Digests an action for approval: tenant, session, agent, and the intent without its call id.
-#[must_use]
 pub(crate) fn action_digest(tenant: &str, session: &str, agent: &str, intent: &[u8]) -> Hash {
-    of_texts(
+    hash_texts(
         &ACTION,
         &[
             tenant.as_bytes(),
@@ -220,9 +214,8 @@ pub(crate) fn action_digest(tenant: &str, session: &str, agent: &str, intent: &[
 }
 
 /// Digests a log reader and their purpose.
-#[must_use]
 pub(crate) fn log_read_digest(reader: &str, purpose: &str) -> Hash {
-    of_texts(&READING, &[reader.as_bytes(), purpose.as_bytes()])
+    hash_texts(&READING, &[reader.as_bytes(), purpose.as_bytes()])
 }
 
 /// What [`state_digest`] puts before the writes of an entry.
@@ -230,7 +223,6 @@ pub(crate) const STATE_HEAD_BYTES: usize = 80;
 
 /// Computes the state digest after an entry from the previous digest, its leaf and its writes.
 /// `written` begins with space reserved for the header.
-#[must_use]
 pub(crate) fn state_digest(
     before: &Hash,
     index: EntryIndex,
@@ -252,7 +244,6 @@ pub(crate) fn state_digest(
 }
 
 /// Hashes a key to its position in the map. Values are no longer than an event.
-#[must_use]
 pub(crate) fn map_key(dimension: Dimension, tenant: &str, value: &str) -> Hash {
     let mut encoded = Vec::with_capacity(tenant.len() + value.len() + 5);
     encode_map_key(dimension, tenant, &[value], &mut encoded);
@@ -313,19 +304,16 @@ pub(crate) fn map_keys(encoded: &[impl AsRef<[u8]>]) -> Vec<Hash> {
 }
 
 /// Hashes one index of a key's list.
-#[must_use]
 pub(crate) fn key_entry(index: u64) -> Hash {
     KEY_ENTRIES.one(&index.to_be_bytes())
 }
 
 /// Hashes a key's leaf in the map.
-#[must_use]
 pub(crate) fn map_leaf(key: &Hash, count: u64, root: &Hash) -> Hash {
     keyed(&MAP_LEAF, &[&key.0, &count.to_be_bytes(), &root.0])
 }
 
 /// Hashes two subtrees of the map.
-#[must_use]
 pub(crate) fn map_node(left: &Hash, right: &Hash) -> Hash {
     keyed(&MAP_NODE, &[&left.0, &right.0])
 }

@@ -50,7 +50,7 @@ pub(crate) fn apply(
     batch: &PreparedBatch,
 ) -> Result<v1::AppendResponse, ApplyError> {
     let row = read_collector(tx.writes, &batch.statement.collector_id)?;
-    let Some(collector) = CollectorRegistration::of(row.as_deref()) else {
+    let Some(collector) = CollectorRegistration::from_row(row.as_deref()) else {
         return Err(Refusal::UnknownCollector(batch.statement.collector_id.clone()).into());
     };
 
@@ -194,7 +194,7 @@ impl BatchApplier<'_> {
                     );
                     context.apply(tx, batch_offset(offset))?
                 }
-                Err(rejected) => self.reject(tx, offset, (prepared, content), rejected)?,
+                Err(rejected) => self.reject(tx, offset, prepared, content, rejected)?,
             };
             events.push(receipt);
             tx.ledger.complete_many(tx.writes);
@@ -206,7 +206,7 @@ impl BatchApplier<'_> {
             let body = Body::LaneClosed(v1::LaneClosed {
                 at: Some(self.position(0)),
             });
-            tx.ledger.log.append(tx.writes, EntryDraft::of(body));
+            tx.ledger.log.append(tx.writes, EntryDraft::from_body(body));
         }
 
         Ok(v1::AppendResponse {
@@ -232,7 +232,7 @@ impl BatchApplier<'_> {
         if let Err(reason) = check_scope(self.collector.registration, event) {
             return Ok(Err(reason.into()));
         }
-        if let Some(report) = loss_reports::of(event)
+        if let Some(report) = loss_reports::report_in(event)
             && !loss_reports::is_possible(tx.ledger, tx.writes, report)?
         {
             return Ok(Err(EventRejection::impossible_loss()));
@@ -262,7 +262,7 @@ impl BatchApplier<'_> {
             reading,
             is_mismatch: false,
         };
-        let Some(claim) = SessionClaim::of(event) else {
+        let Some(claim) = SessionClaim::from_event(event) else {
             return Ok(Ok(admitted));
         };
         if claim.agent.is_empty() && !self.may_write_for_agent_of(tx.ledger, tx.writes, claim)? {
@@ -333,7 +333,8 @@ impl BatchApplier<'_> {
         &self,
         tx: &mut Tx<'_, '_>,
         offset: usize,
-        (prepared, content): (&PreparedEvent, &ParsedEvent),
+        prepared: &PreparedEvent,
+        content: &ParsedEvent,
         EventRejection {
             reason,
             field,
@@ -378,7 +379,7 @@ impl BatchApplier<'_> {
         };
         tx.ledger
             .log
-            .append(tx.writes, EntryDraft::of(Body::Rejection(body)));
+            .append(tx.writes, EntryDraft::from_body(Body::Rejection(body)));
         Ok(receipt)
     }
 
@@ -395,10 +396,10 @@ impl BatchApplier<'_> {
         let version = tx.ledger.log.version;
         match rejection.reason() {
             SessionSealed if Feature::RejectionDetails.is_in(version) => {
-                containment::note_rejected(tx, tenant, &session.session_id)?;
+                containment::record_rejected(tx, tenant, &session.session_id)?;
             }
             SessionTooDeep if Feature::ContainmentFollowsWork.is_in(version) => {
-                containment::note_too_deep(tx.writes, tenant, session)?;
+                containment::record_too_deep(tx.writes, tenant, session)?;
                 rejection.parent_session_id = session.parent_session_id.clone();
             }
             SessionMismatch if Feature::KeptReports.is_in(version) => (),
@@ -495,7 +496,7 @@ pub(crate) fn open_lane(
     open: &PreparedOpenLane,
 ) -> Result<v1::OpenLaneResponse, ApplyError> {
     let row = read_collector(tx.writes, open.collector())?;
-    let Some(collector) = CollectorRegistration::of(row.as_deref()) else {
+    let Some(collector) = CollectorRegistration::from_row(row.as_deref()) else {
         return Err(Refusal::UnknownCollector(open.collector().to_owned()).into());
     };
     check_key(&collector, &open.request.public_key)?;
@@ -547,6 +548,6 @@ pub(crate) fn open_lane(
     };
     tx.ledger
         .log
-        .append(tx.writes, EntryDraft::of(Body::LaneOpened(body)));
+        .append(tx.writes, EntryDraft::from_body(Body::LaneOpened(body)));
     Ok(response)
 }

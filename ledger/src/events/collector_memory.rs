@@ -73,7 +73,7 @@ pub(super) fn is_stale(
 }
 
 /// Records which memory has served an admitted event.
-pub(super) fn note(
+pub(super) fn record(
     sessions: &mut SessionCache,
     writes: &mut WriteSet<'_>,
     collector_id: &str,
@@ -108,7 +108,7 @@ pub(super) fn note(
 }
 
 /// Records the keys that an event names. Returns whether another collector has used other ones.
-pub(super) fn note_keys(
+pub(super) fn record_keys(
     writes: &mut WriteSet<'_>,
     collector_id: &str,
     event: &v1::Event,
@@ -168,7 +168,7 @@ impl<'a> ServedTree<'a> {
         collector_id: &'a str,
         event: &'a v1::Event,
     ) -> Result<Option<Self>, StoreFault> {
-        let Some((memory, claim)) = memory_of(event).zip(SessionClaim::of(event)) else {
+        let Some((memory, claim)) = memory_of(event).zip(SessionClaim::from_event(event)) else {
             return Ok(None);
         };
 

@@ -239,7 +239,7 @@ impl DecisionBuilder<'_> {
             self.findings
                 .push(built_in(OTHER_TENANT_KEYS, v1::Severity::Medium));
         }
-        if loss_reports::of(self.event).is_some() {
+        if loss_reports::report_in(self.event).is_some() {
             self.findings
                 .push(built_in(loss_reports::RULE, v1::Severity::High));
         } else if observed.facts.unattributed && !is_target_report(self.event, ledger.log.version) {
@@ -345,7 +345,7 @@ impl DecisionBuilder<'_> {
         let matches: Vec<RuleMatch> = rules
             .fired_at(input, tx.ledger.log.now())
             .iter()
-            .map(RuleMatch::of)
+            .map(RuleMatch::from_rule)
             .filter(is_relevant)
             .collect();
         let has_matches = !matches.is_empty();
@@ -430,7 +430,7 @@ impl DecisionBuilder<'_> {
         let approval = if is_past || is_self_test(self.event) {
             None
         } else {
-            ApprovalRequest::of(writes, self.event, self.agent)?
+            ApprovalRequest::load(writes, self.event, self.agent)?
         };
 
         // A confirmation must not stand in for a new sign-in.
@@ -498,7 +498,7 @@ impl DecisionBuilder<'_> {
 
         let digest = approval.digest;
         let rules = rules.into_iter().map(|(rule, _)| rule).collect();
-        approval.request(writes, rules, self.index, (now, ledger.log.version));
+        approval.request(writes, rules, self.index, now, ledger.log.version);
         Ok(Some(digest))
     }
 
@@ -565,7 +565,7 @@ impl DecisionBuilder<'_> {
 }
 
 impl RuleMatch {
-    fn of(fired: &FiredRule<'_>) -> Self {
+    fn from_rule(fired: &FiredRule<'_>) -> Self {
         Self {
             rule: fired.rule.clone(),
             because: fired.because,
@@ -646,7 +646,11 @@ fn built_in(rule: &str, severity: v1::Severity) -> v1::Finding {
 }
 
 /// Records an agent that is seen for the first time as UNREGISTERED.
-pub(crate) fn note_agent(ledger: &Ledger, writes: &mut WriteSet<'_>, agent: Option<RowHandle>) {
+pub(crate) fn register_new_agent(
+    ledger: &Ledger,
+    writes: &mut WriteSet<'_>,
+    agent: Option<RowHandle>,
+) {
     let Some(handle) = agent else {
         return;
     };

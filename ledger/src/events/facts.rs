@@ -150,7 +150,7 @@ pub(crate) fn observe<'a>(
         None => session_key,
     };
     let own = (&*tenant, &session_scope[..]);
-    let mut intent = intents::of_outcome(tx.ledger, tx.writes, event, own)?;
+    let mut intent = intents::find_for_outcome(tx.ledger, tx.writes, event, own)?;
     let first = calls::first_report(tx.ledger, tx.writes, event, own, intent.as_ref())?;
     let mut totals = None;
     if let Some(intent) = &mut intent
@@ -165,7 +165,7 @@ pub(crate) fn observe<'a>(
     let act = summarize(event, intent.as_ref(), first.as_ref(), version);
     let increase = match totals.filter(|_| !is_self_test(event)) {
         Some((row, named)) => row.add_outcome(tx.writes, named, event, &act),
-        None => Increase::of_event(&act),
+        None => Increase::for_event(&act),
     };
     let has_relations = Feature::Relations.is_in(version);
     let has_run = match &event.body {
@@ -224,21 +224,12 @@ pub(crate) fn observe<'a>(
     let first_uses = tracker.track(context.inherited_credential.as_ref(), &mut facts)?;
 
     // 5. What it is authorized to do.
-    authority::purposes(&context, &act, &mut facts, (now, version));
+    authority::purposes(&context, &act, &mut facts, now, version);
     let ancestors = session
         .as_ref()
         .map_or(&[][..], |session| &session.ancestors);
     let agent_state = agent_row
-        .map(|row| {
-            authority::agent(
-                tx.writes,
-                event,
-                (agent, row),
-                ancestors,
-                version,
-                &mut facts,
-            )
-        })
+        .map(|row| authority::agent(tx.writes, event, agent, row, ancestors, version, &mut facts))
         .transpose()?;
 
     // 6. The counters, and the facts that earlier apply versions leave unset.
@@ -246,7 +237,8 @@ pub(crate) fn observe<'a>(
         Some(session) => session.count(
             tx.writes,
             event,
-            (&act, &increase),
+            &act,
+            &increase,
             context.named_purpose,
             &mut facts,
         )?,
@@ -347,7 +339,7 @@ fn summarize<'a>(
     first: Option<&FirstReport>,
     version: u32,
 ) -> EventSummary<'a> {
-    let mut act = EventSummary::of(event, intent.map(|intent| &intent.action));
+    let mut act = EventSummary::new(event, intent.map(|intent| &intent.action));
     // Like a repeated report, a self-test adds to no counter.
     act.is_duplicate = first.is_some() || is_self_test(event);
     act.is_unread_result = Feature::UnreadResults.is_in(version)

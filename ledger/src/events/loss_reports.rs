@@ -18,7 +18,7 @@ use crate::storage::writes::WriteSet;
 /// The finding that every report gets.
 pub(crate) const RULE: &str = "built-in/events-lost";
 
-pub(crate) fn of(event: &v1::Event) -> Option<&v1::LossReport> {
+pub(crate) fn report_in(event: &v1::Event) -> Option<&v1::LossReport> {
     match &event.body {
         Some(v1::event::Body::LossReport(report)) => Some(report),
         _ => None,
@@ -54,7 +54,8 @@ pub(crate) fn is_possible(
 pub(crate) fn record(
     tx: &mut Tx<'_, '_>,
     event: &v1::Event,
-    (collector_id, log): (&str, u32),
+    collector_id: &str,
+    log: u32,
 ) -> Result<(), StoreFault> {
     let tenant = event.tenant_id.as_str();
     let index = tx.ledger.log.next().0;

@@ -65,7 +65,7 @@ pub(crate) fn enqueue(
             Some(finding) => (SignalKind::Finding, Some(*finding)),
             None => continue,
         };
-        let signal = signal(tx.ledger, tx.writes, event, agent, (kind, finding))?;
+        let signal = signal(tx.ledger, tx.writes, event, agent, kind, finding)?;
         put(tx, &listener.outlet_id, 0, signal)?;
     }
 
@@ -90,7 +90,8 @@ pub(crate) fn enqueue_for_all(
         tx.writes,
         event,
         "",
-        (SignalKind::Finding, Some(&finding)),
+        SignalKind::Finding,
+        Some(&finding),
     )?;
 
     let signal = v1::Signal {
@@ -176,7 +177,8 @@ fn signal(
     writes: &WriteSet<'_>,
     event: &v1::Event,
     agent: &str,
-    (kind, finding): (SignalKind, Option<&v1::Finding>),
+    kind: SignalKind,
+    finding: Option<&v1::Finding>,
 ) -> Result<v1::Signal, StoreFault> {
     let session = event
         .session

@@ -32,7 +32,7 @@ pub(crate) fn reserve(
     registration: &v1::RegisterCollector,
     events: usize,
 ) -> Result<QuotaWindow, ApplyError> {
-    let mut window = QuotaWindow::of(ledger, writes, registration)?;
+    let mut window = QuotaWindow::load(ledger, writes, registration)?;
     window.take_events(events as u64)?;
     Ok(window)
 }
@@ -44,7 +44,7 @@ pub(crate) fn reserve_opening(
     writes: &WriteSet<'_>,
     registration: &v1::RegisterCollector,
 ) -> Result<QuotaRow, ApplyError> {
-    let mut window = QuotaWindow::of(ledger, writes, registration)?;
+    let mut window = QuotaWindow::load(ledger, writes, registration)?;
     window.take_events(1)?;
     Ok(window.row)
 }
@@ -59,7 +59,7 @@ pub(crate) struct QuotaWindow {
 }
 
 impl QuotaWindow {
-    fn of(
+    fn load(
         ledger: &Ledger,
         writes: &WriteSet<'_>,
         registration: &v1::RegisterCollector,
@@ -174,7 +174,7 @@ fn new_sessions(
 ) -> Result<u64, StoreFault> {
     let mut seen = BTreeSet::new();
     for event in batch.iter().flatten() {
-        let Some(claim) = SessionClaim::of(event) else {
+        let Some(claim) = SessionClaim::from_event(event) else {
             continue;
         };
 

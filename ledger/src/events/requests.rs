@@ -183,7 +183,7 @@ impl RequestMatch {
             }
             (Self::Outcome(mut row), Some(Body::ActionOutcome(outcome))) => {
                 let state = state_after(outcome).max(row.state());
-                note_end(log, writes, &event.tenant_id, &row, state)?;
+                record_end(log, writes, &event.tenant_id, &row, state)?;
                 row.set_state(state);
                 row.has_run |= shows_run(outcome);
                 if Feature::WholeCallCounters.is_in(log.version) {
@@ -241,7 +241,7 @@ fn first_row(
 }
 
 /// A call whose end is unknown is remembered like a blocked one, so that its late outcome counts once.
-fn note_end(
+fn record_end(
     log: &Log,
     writes: &mut WriteSet<'_>,
     tenant: &str,

@@ -52,12 +52,12 @@ impl<'a, 'w> CallCheck<'a, 'w> {
     }
 
     /// For a committed state. It fills `sessions` anew.
-    pub(crate) fn of_store(
+    pub(crate) fn load(
         sessions: &'a mut SessionCache,
         writes: &'a WriteSet<'w>,
     ) -> Result<Self, StoreFault> {
         let head: HeadRow = writes.read(Table::Head, key::SINGLE)?.unwrap_or_default();
-        *sessions = SessionCache::of_log(TreeSize(head.size).log());
+        *sessions = SessionCache::for_log(TreeSize(head.size).log());
 
         Ok(Self {
             now: UnixNanos(head.last_unix_ns),

@@ -21,7 +21,8 @@ use crate::storage::writes::WriteSet;
 /// Answers the token request of an allowed intent.
 pub(super) fn grant(
     tx: &mut Tx<'_, '_>,
-    (collector_id, event): (&str, &v1::Event),
+    collector_id: &str,
+    event: &v1::Event,
     decision: &v1::Decision,
     observed: &Observation<'_>,
 ) -> Result<Option<Box<v1::TokenGrant>>, StoreFault> {

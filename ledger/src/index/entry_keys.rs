@@ -48,7 +48,7 @@ impl<'a> From<&'a str> for Value<'a> {
 
 impl Key {
     /// Returns the key of a tenant's entries of one kind.
-    pub(crate) fn of_kind(tenant: &str, kind: v1::EntryKind) -> Self {
+    pub(crate) fn for_kind(tenant: &str, kind: v1::EntryKind) -> Self {
         Self {
             dimension: Dimension::Kind,
             tenant: tenant.to_owned(),
@@ -56,7 +56,7 @@ impl Key {
         }
     }
 
-    pub(crate) fn of(message: &v1::Key) -> Self {
+    pub(crate) fn from_message(message: &v1::Key) -> Self {
         Self {
             dimension: message.dimension(),
             tenant: message.tenant_id.clone(),
@@ -86,7 +86,7 @@ pub(crate) struct ParsedEntry {
 impl ParsedEntry {
     /// Parses the exact bytes of an entry; `None` if they are invalid.
     pub(crate) fn parse(entry: Bytes) -> Option<Self> {
-        let core = v1::EntryCore::of_entry(entry).ok()?;
+        let core = v1::EntryCore::from_entry(entry).ok()?;
         let event = match &core.body {
             Some(Body::Event(recorded)) => Some(recorded.decode_event().ok()?),
             _ => None,
@@ -164,7 +164,7 @@ pub(crate) fn carried_by_event(
         let id = token.token_id.as_str();
         found(Dimension::Credential, &event.tenant_id, id.into());
     }
-    link_keys::of_event(event, decision, |name, id| {
+    link_keys::for_each_event_key(event, decision, |name, id| {
         found(
             Dimension::Link,
             &event.tenant_id,
@@ -449,7 +449,7 @@ pub(crate) enum EdgeKind {
 
 impl EdgeKind {
     /// Implements the table of section 17.5.
-    pub(crate) fn of(dimension: Dimension, direction: LineageDirection) -> Self {
+    pub(crate) fn new(dimension: Dimension, direction: LineageDirection) -> Self {
         use Dimension::{
             Agent, Collector, Credential, ParentSession, Principal, Resource, Rule, Server,
             Session, System, Tool,

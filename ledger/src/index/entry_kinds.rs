@@ -177,8 +177,8 @@ pub(crate) fn write_activity(event: &v1::Event, decision: &v1::Decision, value: 
 /// before apply version 3, if the entry's body does not name it.
 pub(crate) fn kind_of_other(core: &v1::EntryCore) -> Option<(String, EntryKind)> {
     let (named, kind) = match core.body.as_ref()? {
-        Body::Command(signed) => of_command(signed)?,
-        Body::ErasureDeferred(deferred) => of_command(deferred.command.as_ref()?)?,
+        Body::Command(signed) => command_kind(signed)?,
+        Body::ErasureDeferred(deferred) => command_kind(deferred.command.as_ref()?)?,
         Body::ErasureCarriedOut(_) => (String::new(), EntryKind::Change),
         Body::Containment(change) => (
             change.targets.first()?.tenant_id.clone(),
@@ -220,7 +220,7 @@ pub(crate) fn kind_of_other(core: &v1::EntryCore) -> Option<(String, EntryKind)>
     ))
 }
 
-fn of_command(signed: &v1::SignedCommand) -> Option<(String, EntryKind)> {
+fn command_kind(signed: &v1::SignedCommand) -> Option<(String, EntryKind)> {
     let action = signed.decode_action().ok()?;
     let kind = match &action {
         Action::ResolveApproval(_) | Action::WithdrawApproval(_) => EntryKind::Approval,
@@ -235,7 +235,7 @@ fn of_command(signed: &v1::SignedCommand) -> Option<(String, EntryKind)> {
         Action::GrantRole(v1::GrantRole { grant })
         | Action::RevokeRole(v1::RevokeRole { grant }) => &grant.as_ref()?.tenant_id,
         Action::RegisterOutlet(request) => &request.outlet.as_ref()?.tenant_id,
-        other if Referent::of(other).is_some() => "",
+        other if Referent::from_action(other).is_some() => "",
         other => other
             .tenant_id()
             .or_else(|| Some(&other.target()?.tenant_id))
@@ -254,7 +254,7 @@ pub(crate) enum Referent<'a> {
 }
 
 impl<'a> Referent<'a> {
-    pub(crate) fn of(action: &'a Action) -> Option<Self> {
+    pub(crate) fn from_action(action: &'a Action) -> Option<Self> {
         Some(match action {
             Action::Release(request) => Self::Containment(request.containment_id),
             Action::ReleaseHold(request) => Self::Hold(request.hold_id),

@@ -17,7 +17,7 @@ const OUTCOME_BLOCK: u64 = 256;
 const LINKS_FROM: [u8; 1] = [Set::LinksFrom as u8];
 
 /// Records the entry after which events carry link keys.
-pub(crate) fn note_upgrade(writes: &mut WriteSet<'_>, index: EntryIndex) {
+pub(crate) fn record_upgrade(writes: &mut WriteSet<'_>, index: EntryIndex) {
     writes.put(Table::Members, LINKS_FROM, &index.0);
 }
 
@@ -43,7 +43,7 @@ pub(super) fn outcomes_from(encoded: &[u8]) -> Option<u64> {
 }
 
 /// Calls `each` with the name and the id of each link key of an event. Keys may repeat.
-pub(super) fn of_event(
+pub(super) fn for_each_event_key(
     event: &v1::Event,
     decision: &v1::Decision,
     mut each: impl FnMut(&str, &str),
@@ -60,7 +60,7 @@ pub(super) fn of_event(
 
     link("inherited", &decision.credential_id);
     if relations.new_identity {
-        of_identity(event, &mut link);
+        identity_keys(event, &mut link);
     }
     if let Some(token) = decision.granted_token() {
         link("session", own);
@@ -99,7 +99,7 @@ pub(super) fn of_event(
     }
 }
 
-fn of_identity(event: &v1::Event, link: &mut impl FnMut(&str, &str)) {
+fn identity_keys(event: &v1::Event, link: &mut impl FnMut(&str, &str)) {
     if let Some(session) = &event.session {
         link("session", &session.session_id);
         link("session", &session.parent_session_id);

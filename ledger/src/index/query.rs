@@ -29,10 +29,8 @@ pub enum QuestionProblem {
     /// The same key twice.
     #[error("start {0} is repeated")]
     Repeated(usize),
-    /// An unknown direction or kind.
     #[error("the direction or a kind is unknown")]
     UnknownWord,
-    /// The window ends before it begins.
     #[error("the window ends at {to}, before it begins at {from}")]
     Backwards {
         /// First entry of the window.
@@ -40,7 +38,6 @@ pub enum QuestionProblem {
         /// First entry after the window.
         to: u64,
     },
-    /// One bound of the window is given both as an index and as a time.
     #[error("an end of the window is given as an index and as a time: give only one of them")]
     EdgeTwice,
     /// The window extends beyond the state commitment.
@@ -85,7 +82,7 @@ pub(crate) fn check_question(query: &v1::LineageQuestion) -> Result<(), Question
         {
             return Err(QuestionProblem::NoKey(number));
         }
-        if !seen.insert(Key::of(start)) {
+        if !seen.insert(Key::from_message(start)) {
             return Err(QuestionProblem::Repeated(number));
         }
     }
@@ -93,7 +90,6 @@ pub(crate) fn check_question(query: &v1::LineageQuestion) -> Result<(), Question
 }
 
 /// Says what is wrong with a query for a tenant's record; `None` if it is valid.
-#[must_use]
 pub fn tenant_query_problem(query: &v1::TenantQuery) -> Option<&'static str> {
     // Queries are recorded, and a node of an earlier release would refuse a later kind.
     let is_kind = |kind: &i32| {

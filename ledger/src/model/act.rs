@@ -79,7 +79,7 @@ pub(crate) enum Intent {
 
 impl<'a> EventSummary<'a> {
     /// Summarizes an event. For an outcome, `intent` is its intent, if known.
-    pub(crate) fn of(event: &'a v1::Event, intent: Option<&'a v1::ActionIntent>) -> Self {
+    pub(crate) fn new(event: &'a v1::Event, intent: Option<&'a v1::ActionIntent>) -> Self {
         match &event.body {
             Some(Body::ActionIntent(own_intent)) => Self::intended(own_intent),
             Some(Body::ActionOutcome(outcome)) => Self::happened(outcome, intent),

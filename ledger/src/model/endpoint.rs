@@ -29,7 +29,6 @@ pub struct Endpoint<'a> {
 impl<'a> Endpoint<'a> {
     /// Parses a URL: `https`, or `http` to loopback; visible ASCII; no userinfo, no fragment, no
     /// port 0.
-    #[must_use]
     pub fn parse(url: &'a str) -> Option<Self> {
         if url.len() > URL_BYTES_MAX
             || !url.bytes().all(|byte| byte.is_ascii_graphic())

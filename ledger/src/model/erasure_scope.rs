@@ -47,8 +47,7 @@ pub enum ErasureScope {
 
 impl ErasureScope {
     /// Returns the scopes that a command erases.
-    #[must_use]
-    pub fn of_command(command: &v1::ErasePayloads) -> Vec<Self> {
+    pub fn from_command(command: &v1::ErasePayloads) -> Vec<Self> {
         let tenant = || command.tenant_id.clone();
         let sessions = command.session_ids.iter();
         if command.entry_index == 0 {
@@ -82,7 +81,6 @@ impl ErasureScope {
     }
 
     /// Returns the tenant.
-    #[must_use]
     pub fn tenant(&self) -> &str {
         match self {
             Self::Subject(subject) | Self::Owner(subject) => &subject.tenant,
@@ -93,7 +91,6 @@ impl ErasureScope {
     }
 
     /// Returns the key of rows about the scope.
-    #[must_use]
     pub fn key(&self) -> Vec<u8> {
         match self {
             Self::Subject(subject) => subject.key(),

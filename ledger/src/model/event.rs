@@ -63,7 +63,6 @@ pub(crate) fn facts_tenant(event: &v1::Event) -> Cow<'_, str> {
 
 /// Returns whether a string is a valid log or node key name by the rules of the verifier and C2SP,
 /// so that any registered name fits a policy file.
-#[must_use]
 pub(crate) fn is_key_name(text: &str) -> bool {
     let is_forbidden =
         |character: char| character.is_whitespace() || character.is_control() || character == '+';

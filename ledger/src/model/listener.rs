@@ -13,7 +13,7 @@ pub(crate) struct NoticeSubscriber {
 }
 
 impl NoticeSubscriber {
-    pub(crate) fn of(outlet: &v1::Outlet) -> Option<Self> {
+    pub(crate) fn from_outlet(outlet: &v1::Outlet) -> Option<Self> {
         let findings_from =
             Some(outlet.findings_from()).filter(|from| *from != Severity::Unspecified);
         wants_notices(outlet).then(|| Self {

@@ -20,7 +20,6 @@ pub enum PurposeLimit {
 
 impl PurposeLimit {
     /// Returns the name of what it limits.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Tools => "tool",
@@ -33,7 +32,6 @@ impl PurposeLimit {
 }
 
 /// Returns the limits of a purpose that an intent exceeds.
-#[must_use]
 pub fn exceeded_limits(
     declared: &v1::DeclarePurpose,
     intent: &v1::ActionIntent,

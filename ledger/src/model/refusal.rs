@@ -49,19 +49,15 @@ pub enum Refusal {
         /// The highest version that this build supports.
         known: u32,
     },
-    /// The ledger has no genesis entry yet.
     #[error("the ledger has no genesis entry yet")]
     NotBegun,
-    /// The ledger already has a genesis entry.
     #[error("the ledger has a genesis entry already, with origin {origin}")]
     AlreadyBegun {
         /// Origin of this ledger.
         origin: String,
     },
-    /// The collector is not registered.
     #[error("collector {0:?} is not registered")]
     UnknownCollector(String),
-    /// The collector was revoked.
     #[error("collector {collector:?} was revoked by entry {at}")]
     CollectorRevoked {
         /// The collector's id.
@@ -277,7 +273,6 @@ pub enum Refusal {
         /// The minimum.
         floor: u32,
     },
-    /// The command has expired.
     #[error("the command expired")]
     CommandExpired,
     /// The command's expiry is more than 24 hours ahead.
@@ -299,13 +294,11 @@ pub enum Refusal {
         /// The signer.
         operator: String,
     },
-    /// The log is ending.
     #[error("this log is ending, and {successor} begins in a moment: try again")]
     LogEnding {
         /// Origin of the next log.
         successor: String,
     },
-    /// The command needs two operators, and two keys.
     #[error("this command needs the signatures of two operators")]
     SecondOperatorNeeded,
     /// The key is malformed, not canonical or of small order.
@@ -347,10 +340,8 @@ pub enum Refusal {
         /// `None` if the tenant has too many to tell.
         count: Option<usize>,
     },
-    /// The command would leave fewer than two registrars.
     #[error("this command would leave fewer than two registrars")]
     LastRegistrars,
-    /// The command would leave no node that can cosign a checkpoint.
     #[error("this command would leave no node that can cosign")]
     LastNode,
     /// The note to publish covers less than the one that is published.

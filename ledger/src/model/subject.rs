@@ -26,7 +26,6 @@ pub struct Subject {
 
 impl Subject {
     /// Validates a subject; `None` if no event could name it.
-    #[must_use]
     pub fn new(tenant: &str, issuer: &str, subject: &str) -> Option<Self> {
         is_subject(tenant, issuer, subject).then(|| Self {
             tenant: tenant.to_owned(),
@@ -38,8 +37,7 @@ impl Subject {
     /// Returns the subject of an event's commitment: the one in its reference, or else the event's
     /// initiator. `None` if neither is named, or if the subject is beyond the event's limit of
     /// subjects.
-    #[must_use]
-    pub fn of(event: &v1::Event, commitment: &v1::Commitment) -> Option<Self> {
+    pub fn from_event(event: &v1::Event, commitment: &v1::Commitment) -> Option<Self> {
         let (issuer, subject) = names(event, commitment)?;
         let named = first_named(event).contains(&(issuer, subject));
         named.then(|| Self {
@@ -71,7 +69,6 @@ impl Subject {
     }
 
     /// Returns the key of rows about the subject.
-    #[must_use]
     pub fn key(&self) -> Vec<u8> {
         row_key(&self.tenant, &self.issuer, &self.subject).into_vec()
     }

@@ -11,7 +11,6 @@ use crate::storage::key;
 /// Returns the targets whose containment covers an event whatever its session: all tenants, its
 /// tenant, its agent, and the person, credentials, instance and MCP server that it names. `agent`
 /// is the event's, or else its session's.
-#[must_use]
 pub fn event_targets(event: &v1::Event, agent: &str) -> Vec<v1::Target> {
     let tenant = event.tenant_id.as_str();
     let mut targets = vec![

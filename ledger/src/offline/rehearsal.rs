@@ -87,7 +87,6 @@ impl Rehearsal {
     }
 
     /// Returns the current time.
-    #[must_use]
     pub fn now(&self) -> UnixNanos {
         self.now
     }
@@ -189,7 +188,6 @@ impl Rehearsal {
     }
 
     /// Returns the current state.
-    #[must_use]
     pub fn store(&self) -> &MapStore {
         &self.store
     }

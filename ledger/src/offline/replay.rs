@@ -135,12 +135,9 @@ impl Replay {
 
 impl<S: WritableStore> Replay<S> {
     /// Starts from an empty state, and fills an empty store.
-    ///
-    /// # Errors
-    /// [`Divergence::Store`] when the store fails.
     pub fn over(store: S) -> Result<Self, Divergence> {
         let mut ledger = Ledger::open(&store)?;
-        ledger.note_keys();
+        ledger.collect_keys();
 
         Ok(Self {
             ledger,
@@ -158,9 +155,6 @@ impl<S: WritableStore> Replay<S> {
 
     /// Continues from a [`crate::StartingState`]. The next entry must be the successor's genesis,
     /// which checks the inherited rows.
-    ///
-    /// # Errors
-    /// [`Divergence::Store`] when the store fails.
     pub fn after_ended_log(store: S) -> Result<Self, Divergence> {
         let mut replay = Self::over(store)?;
         replay.pushed = replay.ledger.tree_size().0;
@@ -169,15 +163,12 @@ impl<S: WritableStore> Replay<S> {
     }
 
     /// Keeps the facts of each event from now on, for [`observed`](Self::observed).
-    #[doc(hidden)]
-    #[must_use]
     pub fn observing(mut self) -> Self {
         self.ledger.observed = Some(Vec::new());
         self
     }
 
     /// Returns the facts of the events that were applied since the last call.
-    #[doc(hidden)]
     pub fn observed(&mut self) -> Vec<(EntryIndex, v1::Facts)> {
         self.ledger
             .observed
@@ -209,9 +200,6 @@ impl<S: WritableStore> Replay<S> {
     }
 
     /// Stores the log's checkpoints, which are not entries.
-    ///
-    /// # Errors
-    /// [`Divergence::Store`] when the store fails.
     pub fn keep_checkpoints(
         &mut self,
         newest: Vec<u8>,

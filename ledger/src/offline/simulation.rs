@@ -60,9 +60,6 @@ impl<'a> Simulation<'a> {
 
 impl<'a, S: WritableStore> Simulation<'a, S> {
     /// As [`Simulation::new`], and keeps the state in an empty store.
-    ///
-    /// # Errors
-    /// [`Divergence::Store`] when the store fails.
     pub fn over(
         store: S,
         candidate: &'a RuleSet,
@@ -99,14 +96,11 @@ impl<'a, S: WritableStore> Simulation<'a, S> {
     }
 
     /// Returns the number of evaluated events, and the differences for each rule.
-    #[must_use]
     pub fn finish(self) -> (u64, BTreeMap<String, RuleDifference>) {
         self.comparison.finish()
     }
 
     /// Returns the comparison, which can also say what it left out.
-    #[doc(hidden)]
-    #[must_use]
     pub fn into_comparison(self) -> RuleComparison<'a> {
         self.comparison
     }
@@ -121,7 +115,6 @@ pub struct RuleComparison<'a> {
     judged: u64,
     first_reports: BTreeMap<u64, FirstReport>,
     /// Further reports that were not compared in full, because their first one is not known.
-    #[doc(hidden)]
     pub without_first_report: u64,
 }
 
@@ -135,7 +128,6 @@ struct FirstReport {
 
 impl<'a> RuleComparison<'a> {
     /// Starts without any event.
-    #[must_use]
     pub fn new(candidate: &'a RuleSet) -> Self {
         Self {
             candidate,
@@ -151,7 +143,6 @@ impl<'a> RuleComparison<'a> {
 
     /// Evaluates an event by the exact bytes of its facts. Returns false, and counts nothing,
     /// unless its decision has their digest.
-    #[must_use]
     pub fn judge(
         &mut self,
         index: EntryIndex,
@@ -168,8 +159,6 @@ impl<'a> RuleComparison<'a> {
 
     /// As [`Self::judge`], with the event's workload and model, and without the exceptions that had
     /// expired at its commit.
-    #[doc(hidden)]
-    #[must_use]
     pub fn judge_entry(&mut self, core: &v1::EntryCore, exact_facts: &[u8]) -> bool {
         let (Ok(facts), Some(decision)) = (v1::Facts::decode(exact_facts), &core.decision) else {
             return false;
@@ -184,7 +173,11 @@ impl<'a> RuleComparison<'a> {
 
     fn compare(&mut self, core: &v1::EntryCore, facts: &v1::Facts) {
         let (index, committed) = (EntryIndex(core.index), UnixNanos(core.committed_unix_ns));
-        let recorded = core.decision.as_ref().map(of_rules).unwrap_or_default();
+        let recorded = core
+            .decision
+            .as_ref()
+            .map(matched_rules)
+            .unwrap_or_default();
         let event = match &core.body {
             Some(v1::entry_core::Body::Event(recorded)) => recorded.decode_event().ok(),
             _ => None,
@@ -206,7 +199,7 @@ impl<'a> RuleComparison<'a> {
                     self.first_reports.pop_first();
                 }
             } else {
-                simulated = self.of_further_report(event, decision, &recorded, simulated);
+                simulated = self.rules_for_further_report(event, decision, &recorded, simulated);
             }
         }
 
@@ -228,7 +221,7 @@ impl<'a> RuleComparison<'a> {
 
     /// Returns the findings that a further report of a call would get, given the rules that `fire` on
     /// its own facts. Without the first report, only a rule that the candidate lacks is a difference.
-    fn of_further_report(
+    fn rules_for_further_report(
         &mut self,
         event: &v1::Event,
         decision: &v1::Decision,
@@ -264,7 +257,6 @@ impl<'a> RuleComparison<'a> {
     }
 
     /// Returns the number of evaluated events, and the differences for each rule.
-    #[must_use]
     pub fn finish(self) -> (u64, BTreeMap<String, RuleDifference>) {
         (self.judged, self.differences)
     }
@@ -275,7 +267,7 @@ fn request_key(event: &v1::Event) -> &[u8] {
 }
 
 /// Returns the rules that fired, excluding built-in findings.
-fn of_rules(decision: &v1::Decision) -> BTreeSet<String> {
+fn matched_rules(decision: &v1::Decision) -> BTreeSet<String> {
     let is_of_rules = |finding: &&v1::Finding| finding.kind() != v1::FindingKind::BuiltIn;
     decision
         .findings

@@ -22,9 +22,8 @@ pub struct EventVolume<'a> {
 
 impl<'a> EventVolume<'a> {
     /// Reads an event as the ledger did for its decision.
-    #[must_use]
-    pub fn of(event: &'a v1::Event, decision: &v1::Decision) -> Self {
-        let act = EventSummary::of(event, None);
+    pub fn new(event: &'a v1::Event, decision: &v1::Decision) -> Self {
+        let act = EventSummary::new(event, None);
         let counts = decision.same_call_as == 0 && !is_self_test(event);
         let uris = act.resources.iter().map(|resource| resource.uri.as_str());
 

@@ -168,7 +168,6 @@ impl SignedBatch {
 
     /// Returns the path of one event to the root that the collector signed, or `None` beyond the
     /// batch.
-    #[must_use]
     pub fn path(&self, offset: u32) -> Option<Vec<Hash>> {
         path(&self.leaves, usize::try_from(offset).ok()?)
     }
@@ -195,7 +194,7 @@ impl SignedBatch {
 /// Returns the batch leaf of an entry that came in a batch.
 fn event_leaf(entry: Bytes) -> Option<Hash> {
     // Avoid copying the event: a page may need many thousands of leaves.
-    match v1::EntryCore::of_entry(entry).ok()?.body? {
+    match v1::EntryCore::from_entry(entry).ok()?.body? {
         Body::Event(event) => Some(ContentHash::leaf(&event.event)),
         Body::Rejection(rejection) => Hash::from_slice(&rejection.event_leaf),
         Body::Genesis(_)

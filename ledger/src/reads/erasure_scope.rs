@@ -108,7 +108,6 @@ pub fn preview_release(
 /// # Errors
 ///
 /// [`StoreFault`] when the store fails.
-#[doc(hidden)]
 pub fn overlooked_hold(
     store: &impl Store,
     command: v1::SignedCommand,

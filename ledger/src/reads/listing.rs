@@ -37,7 +37,6 @@ pub use crate::entry::{entries, entry};
 pub use agents::agents;
 pub use approval_wait::over_by;
 pub use bindings::{find_issuers, is_agent_known, session_binding, session_binding_for};
-#[doc(hidden)]
 pub use calls::{calls, ended_call, has_request_key, open_calls, shares_call};
 pub use containment::{ContainmentEntry, containment_changes, containment_statuses, containments};
 pub use decisions::{
@@ -58,9 +57,6 @@ pub use tokens::{check_token, review_token, token_keys};
 const ENTRIES_AT_ONCE: usize = 16;
 
 /// Returns the name of the log, empty before genesis.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn origin(store: &impl Store) -> Result<String, StoreFault> {
     Ok(row::read::<HeadRow>(store, Table::Head, key::SINGLE)?
         .unwrap_or_default()
@@ -68,9 +64,6 @@ pub fn origin(store: &impl Store) -> Result<String, StoreFault> {
 }
 
 /// Returns the active apply version, 0 before genesis.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn apply_version(store: &impl Store) -> Result<u32, StoreFault> {
     Ok(row::read::<HeadRow>(store, Table::Head, key::SINGLE)?
         .unwrap_or_default()
@@ -112,18 +105,12 @@ pub fn head(store: &impl Store) -> Result<Head, StoreFault> {
 }
 
 /// Returns the size alone, which takes no hashing.
-///
-/// # Errors
-/// As [`head`].
 pub fn size(store: &impl Store) -> Result<TreeSize, StoreFault> {
     let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
     Ok(TreeSize(head.size))
 }
 
 /// Returns an entry's commit time; `None` if the entry is missing.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn committed(store: &impl Store, index: EntryIndex) -> Result<Option<UnixNanos>, StoreFault> {
     let entry = entry(store, index)?;
     Ok(entry
@@ -133,9 +120,6 @@ pub fn committed(store: &impl Store, index: EntryIndex) -> Result<Option<UnixNan
 }
 
 /// Returns the committed time of the newest entry.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn last_committed(store: &impl Store) -> Result<UnixNanos, StoreFault> {
     Ok(UnixNanos(
         row::read::<HeadRow>(store, Table::Head, key::SINGLE)?
@@ -146,9 +130,6 @@ pub fn last_committed(store: &impl Store) -> Result<UnixNanos, StoreFault> {
 
 /// Returns the exact bytes of the entries `from..to`, stopping at `limit` entries or after the
 /// entry that reaches `bytes`. Reads little more than it returns, however large the entries are.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn entries_within(
     store: &impl Store,
     from: EntryIndex,
@@ -179,18 +160,12 @@ pub fn entries_within(
 }
 
 /// Returns the newest published checkpoint.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn checkpoint(store: &impl Store) -> Result<Option<Vec<u8>>, StoreFault> {
     store.get(Table::Checkpoint, key::SINGLE)
 }
 
 /// Returns the last checkpoint of each set of nodes that was replaced within `size` entries, oldest
 /// first.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn former_checkpoints(
     store: &impl Store,
     size: TreeSize,
@@ -222,9 +197,6 @@ pub fn former_checkpoints(
 }
 
 /// Returns the head of a lane; epoch 0 when it was never opened.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn collector_head(
     store: &impl Store,
     collector: &str,
@@ -254,9 +226,6 @@ pub fn collector_head(
 }
 
 /// Returns the payload bytes that a collector has used of its quota in the hour of `now`.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn payload_bytes_used(
     store: &impl Store,
     collector: &str,
@@ -269,9 +238,6 @@ pub fn payload_bytes_used(
 }
 
 /// Returns a collector's registration.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn collector(store: &impl Store, id: &str) -> Result<Option<v1::CollectorSummary>, StoreFault> {
     Ok(row::read::<CollectorRow>(store, Table::Collectors, &key::text(id))?.map(collector_summary))
 }
@@ -287,9 +253,6 @@ fn collector_summary(row: CollectorRow) -> v1::CollectorSummary {
 }
 
 /// Lists collectors after the cursor `after`, in key order.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn collectors(
     store: &impl Store,
     after: &str,
@@ -307,9 +270,6 @@ pub fn collectors(
 }
 
 /// Lists operators, including revoked ones, after the cursor `after`, in key order.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn operators(
     store: &impl Store,
     after: &str,
@@ -397,9 +357,6 @@ pub fn grants(
 }
 
 /// Lists the sessions of a tenant as of `size`, in the order of their keys.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn sessions(
     store: &impl Store,
     tenant: &str,
@@ -442,9 +399,6 @@ pub fn sessions(
 }
 
 /// Lists the collectors of a tenant, in the order of their ids.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn collectors_of(
     store: &impl Store,
     tenant: &str,
@@ -476,9 +430,6 @@ pub fn collectors_of(
 }
 
 /// Returns whether an identity holds a role for a tenant, or for all of them.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn holds_role(
     store: &impl Store,
     spiffe_id: &str,
@@ -497,9 +448,6 @@ pub fn holds_role(
 }
 
 /// Returns whether an identity holds a role for any tenant.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn holds_role_anywhere(
     store: &impl Store,
     spiffe_id: &str,
@@ -525,9 +473,6 @@ pub enum RoleHeld {
 
 /// Returns the indexes of the entries that establish a collector's keys in the tree of `size`:
 /// genesis, then commands on operators, nodes and the collector itself.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn registrations(
     store: &impl Store,
     collector: &str,
@@ -537,9 +482,6 @@ pub fn registrations(
 }
 
 /// Like [`registrations`], with the entries about the passkeys of some operators.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn registrations_with_passkeys(
     store: &impl Store,
     collector: &str,
@@ -575,9 +517,6 @@ pub fn registrations_with_passkeys(
 
 /// Returns the indexes of every command that changed who may sign: collectors, operators and nodes,
 /// in log order.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn registry_commands(store: &impl Store) -> Result<Vec<EntryIndex>, StoreFault> {
     let rows = scan::first_page(store, Table::Commands, &[], usize::MAX)?;
     let mut found: Vec<EntryIndex> = rows

@@ -94,9 +94,6 @@ impl<'a, S: Store> LogTree<'a, S> {
     }
 
     /// Returns the hash of one leaf, or `None` beyond the size.
-    ///
-    /// # Errors
-    /// As [`Self::root`].
     pub fn leaf(&mut self, index: EntryIndex) -> Result<Option<Hash>, StoreFault> {
         self.leaf_position(index)
             .map(|position| self.full_subtree(0, position))
@@ -105,9 +102,6 @@ impl<'a, S: Store> LogTree<'a, S> {
 
     /// Returns the inclusion path of an entry, leaf side first (RFC 6962 section 2.1.1), or `None`
     /// beyond the size.
-    ///
-    /// # Errors
-    /// As [`Self::root`].
     pub fn inclusion_path(&mut self, index: EntryIndex) -> Result<Option<Vec<Hash>>, StoreFault> {
         let Some(position) = self.leaf_position(index) else {
             return Ok(None);
@@ -135,9 +129,6 @@ impl<'a, S: Store> LogTree<'a, S> {
 
     /// Returns the set proof for the listed leaves; empty if none is listed. `indexes` must be
     /// strictly ascending and below the size.
-    ///
-    /// # Errors
-    /// As [`Self::root`].
     pub fn set_path(&mut self, indexes: &[EntryIndex]) -> Result<Vec<Hash>, StoreFault> {
         let listed: Vec<u64> = indexes
             .iter()
@@ -153,9 +144,6 @@ impl<'a, S: Store> LogTree<'a, S> {
 
     /// Returns the proof that the tree of `first` leaves is a prefix of this one (RFC 6962 section
     /// 2.1.2), or `None` when `first` is 0 or greater than the size.
-    ///
-    /// # Errors
-    /// As [`Self::root`].
     pub fn consistency_path(&mut self, first: TreeSize) -> Result<Option<Vec<Hash>>, StoreFault> {
         let first = first.0.saturating_sub(self.first);
         if first == 0 || first > self.size {
@@ -189,9 +177,6 @@ impl<'a, S: Store> LogTree<'a, S> {
 
     /// Returns the hashes of a tile as far as they are complete at this size: at most 256, none
     /// beyond the edge.
-    ///
-    /// # Errors
-    /// As [`Self::root`].
     pub fn tile(&mut self, level: u8, number: u64) -> Result<&[Hash], StoreFault> {
         if !self.tiles.contains_key(&(level, number)) {
             let tile = self.load(level, number)?;

@@ -58,9 +58,6 @@ pub struct QueuedMessage {
 }
 
 /// Returns every outlet, in the order of their ids' keys.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn all(store: &impl Store) -> Result<Vec<OutletAt>, StoreFault> {
     let rows = scan::first_page(store, Table::Outlets, &[], 2 * OUTLETS_MAX)?;
     rows.iter()
@@ -83,9 +80,6 @@ fn standing(row: OutletRow) -> OutletAt {
 }
 
 /// Returns at most `limit` queued messages of an outlet, oldest or newest first.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn waiting(
     store: &impl Store,
     origin: &str,
@@ -122,9 +116,6 @@ pub fn waiting(
 }
 
 /// Returns at most `limit` entries that record deliveries of an outlet, after `after`.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn deliveries_of_outlet(
     store: &impl Store,
     outlet: &str,
@@ -138,9 +129,6 @@ pub fn deliveries_of_outlet(
 
 /// Returns the entries that followed a containment, after `after`: events that it covered, and
 /// deliveries.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn after_containment(
     store: &impl Store,
     id: u64,
@@ -173,9 +161,6 @@ fn indexes(
 }
 
 /// Returns one containment by its number.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn containment(
     store: &impl Store,
     id: u64,

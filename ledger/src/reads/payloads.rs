@@ -70,28 +70,23 @@ pub enum WrongPayload {
 impl CommittedPayload {
     /// Finds the commitment with a digest in an event; `None` if the entry is not an event or has
     /// no such commitment.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
     pub fn find(
         store: &impl Store,
         index: EntryIndex,
         digest: &[u8],
     ) -> Result<Option<Self>, StoreFault> {
         let entry = listing::entry(store, index)?;
-        Ok(entry.and_then(|entry| Self::of(&entry, digest)))
+        Ok(entry.and_then(|entry| Self::from_entry(&entry, digest)))
     }
 
     /// Like [`Self::find`], in the exact bytes of an entry.
-    #[must_use]
-    pub fn of(entry: &[u8], digest: &[u8]) -> Option<Self> {
+    pub fn from_entry(entry: &[u8], digest: &[u8]) -> Option<Self> {
         Self::all_of(entry, |_, commitment| commitment.digest == digest)
             .into_iter()
             .next()
     }
 
     /// Returns the wanted commitments in the exact bytes of an entry.
-    #[must_use]
     pub fn all_of(
         entry: &[u8],
         is_wanted: impl Fn(&v1::Event, &v1::Commitment) -> bool,
@@ -114,7 +109,7 @@ impl CommittedPayload {
                 .as_ref()
                 .map_or_else(String::new, |at| at.collector_id.clone()),
             tenant: event.tenant_id.clone(),
-            subject: Subject::of(&event, commitment),
+            subject: Subject::from_event(&event, commitment),
             commitment: commitment.clone(),
             event: event.clone(),
             verdict: core
@@ -137,28 +132,22 @@ impl CommittedPayload {
     }
 
     /// Returns the exact bytes of the entry.
-    #[must_use]
     pub fn entry(&self) -> &[u8] {
         &self.entry
     }
 
     /// Returns the event.
-    #[must_use]
     pub fn event(&self) -> &v1::Event {
         &self.event
     }
 
     /// Returns the verdict on the event.
-    #[must_use]
     pub fn verdict(&self) -> v1::Verdict {
         self.verdict
     }
 
     /// Returns the tool that its event calls, or reports the outcome of; `None` for other events,
     /// and if the intent is unknown.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
     pub fn tool(&self, store: &impl Store) -> Result<Option<v1::Tool>, StoreFault> {
         let tool_of = |body| {
             if let Some(v1::event::Body::ActionIntent(intent)) = body {
@@ -188,20 +177,17 @@ impl CommittedPayload {
 
     /// Returns whether its collector dropped it for good. A dropped payload may still be uploaded
     /// for an approver.
-    #[must_use]
     pub fn is_abandoned(&self) -> bool {
         self.verdict != v1::Verdict::RequireApproval
-            && content::DroppedPayload::of(&self.commitment).is_some()
+            && content::DroppedPayload::from_commitment(&self.commitment).is_some()
     }
 
     /// Returns whether its event names more owners than holds are tracked for.
-    #[must_use]
     pub fn has_too_many_owners(&self) -> bool {
         Subject::owners(&self.event, &self.event.payloads).len() > OWNERS_PER_EVENT_MAX
     }
 
     /// Returns every scope that it is in.
-    #[must_use]
     pub fn scopes(&self) -> Vec<ErasureScope> {
         let tenant = || self.tenant.clone();
         let mut scopes: Vec<_> = self
@@ -236,9 +222,6 @@ impl CommittedPayload {
     }
 
     /// Checks that content and salt are what was committed to.
-    ///
-    /// # Errors
-    /// [`WrongPayload`].
     pub fn check(&self, salt: &[u8], content: &[u8]) -> Result<(), WrongPayload> {
         let actual = content.len() as u64;
         let committed = content::content_bytes(&self.commitment);
@@ -259,9 +242,6 @@ impl CommittedPayload {
     }
 
     /// Returns an active hold that covers it.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
     pub fn held(&self, store: &impl Store) -> Result<Option<u64>, StoreFault> {
         let mut memory = RowCache::default();
         let writes = WriteSet::new(store, &mut memory);
@@ -275,9 +255,6 @@ impl CommittedPayload {
     }
 
     /// Returns the earliest erasure of any kind that covers it.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
     pub fn erased_by(&self, store: &impl Store) -> Result<Option<ScopeErasure>, StoreFault> {
         let mut covering = Vec::new();
         for scope in self.scopes() {
@@ -291,13 +268,12 @@ impl CommittedPayload {
 
     /// Returns the time from which its retention counts: that of its entry, or that of the repair
     /// if the entry is misdated.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
     pub fn retained_from(&self, store: &impl Store) -> Result<UnixNanos, StoreFault> {
         let head: row::HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
-        let misdated =
-            v1::MisdatedStretch::of_log(proofline_proto::logs::log_of(self.index.0), head.misdated);
+        let misdated = v1::MisdatedStretch::for_log(
+            proofline_proto::logs::log_of(self.index.0),
+            head.misdated,
+        );
         Ok(misdated.map_or(self.committed, |stretch| {
             UnixNanos(stretch.latest(self.committed.0))
         }))
@@ -305,17 +281,11 @@ impl CommittedPayload {
 
     /// Returns its retention status. It may be deleted once it is past retention and no hold covers
     /// it.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
     pub fn standing(&self, store: &impl Store) -> Result<RetentionStatus, StoreFault> {
         self.standing_at(store, listing::last_committed(store)?)
     }
 
     /// Like [`Self::standing`], but counts back from `now` instead of the committed time.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
     pub fn standing_at(
         &self,
         store: &impl Store,
@@ -350,9 +320,6 @@ pub enum RetentionStatus {
 
 /// Returns the entry from which the encryption key for a subject's payload in an entry is in use:
 /// that of the newest order before it. An order destroys only the keys from before itself.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn key_generation(
     store: &impl Store,
     subject: &Subject,
@@ -364,9 +331,6 @@ pub fn key_generation(
 }
 
 /// Lists the erasures of a tenant among the next thousand of all tenants.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn erasures_of_tenant(
     store: &impl Store,
     tenant: &str,
@@ -410,7 +374,7 @@ pub struct ScopeErasure {
 }
 
 impl ScopeErasure {
-    fn of(scope: ErasureScope, row: &ErasureRow) -> Self {
+    fn new(scope: ErasureScope, row: &ErasureRow) -> Self {
         let order = EntryIndex(row.index);
         Self {
             entries: scope.covered(order, row.owners_from.unwrap_or(0)),
@@ -423,24 +387,18 @@ impl ScopeErasure {
 }
 
 /// Returns the latest erasure of a scope.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn scope_erasure(
     store: &impl Store,
     scope: ErasureScope,
 ) -> Result<Option<ScopeErasure>, StoreFault> {
     Ok(
         row::read::<ErasureRow>(store, Table::Erasures, &scope.key())?
-            .map(|row| ScopeErasure::of(scope, &row)),
+            .map(|row| ScopeErasure::new(scope, &row)),
     )
 }
 
 /// Returns the erasure commands of every kind after the ordinal `after`, in log order: each one's
 /// ordinal, and the scopes that it erased.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn scope_erasures(
     store: &impl Store,
     after: u64,
@@ -453,7 +411,7 @@ pub fn scope_erasures(
             subject: row.subject.clone(),
         };
         let scopes = match (&row.payloads, row.owners_from) {
-            (Some(command), _) => ErasureScope::of_command(command),
+            (Some(command), _) => ErasureScope::from_command(command),
             (None, Some(_)) => vec![
                 ErasureScope::Subject(subject()),
                 ErasureScope::Owner(subject()),
@@ -462,7 +420,7 @@ pub fn scope_erasures(
         };
         scopes
             .into_iter()
-            .map(|scope| ScopeErasure::of(scope, &row))
+            .map(|scope| ScopeErasure::new(scope, &row))
             .collect()
     };
 
@@ -507,7 +465,6 @@ pub struct Retention {
 impl Retention {
     /// Returns the time before which payloads are past retention, counted from the latest commit
     /// time.
-    #[must_use]
     pub fn cutoff(&self, now: UnixNanos) -> UnixNanos {
         UnixNanos(
             now.0
@@ -515,7 +472,7 @@ impl Retention {
         )
     }
 
-    fn of(row: RetentionRow) -> Self {
+    fn from_row(row: RetentionRow) -> Self {
         Self {
             tenant: row.tenant_id,
             days: row.days,
@@ -526,17 +483,14 @@ impl Retention {
 
 /// Returns the retention of a tenant; `None` while nothing is set, and then nothing is deleted by
 /// age.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn retention(store: &impl Store, tenant: &str) -> Result<Option<Retention>, StoreFault> {
-    Ok(row::read::<RetentionRow>(store, Table::Retention, &key::text(tenant))?.map(Retention::of))
+    Ok(
+        row::read::<RetentionRow>(store, Table::Retention, &key::text(tenant))?
+            .map(Retention::from_row),
+    )
 }
 
 /// Lists the retention settings of the tenants after `after`, in key order.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn retentions(
     store: &impl Store,
     after: &str,
@@ -550,7 +504,7 @@ pub fn retentions(
     let rows = scan::page(store, Table::Retention, &[], &from, limit)?;
     rows.iter()
         .map(|row| {
-            Ok(Retention::of(decode(
+            Ok(Retention::from_row(decode(
                 Table::Retention,
                 &row.key,
                 &row.value,
@@ -560,9 +514,6 @@ pub fn retentions(
 }
 
 /// Returns the active holds within a tenant and the global ones, at most `limit` of each.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn holds(
     store: &impl Store,
     tenant: &str,

@@ -71,7 +71,6 @@ pub struct SessionAt {
 
 impl SessionAt {
     /// Describes the session for a listing.
-    #[must_use]
     pub fn summary(&self) -> v1::SessionSummary {
         v1::SessionSummary {
             tenant_id: self.tenant_id.clone(),
@@ -92,9 +91,6 @@ impl SessionAt {
 }
 
 /// Finds a session as of `size`, or `None` when it has no entry below it.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn session_at(
     store: &impl Store,
     tenant: &str,
@@ -190,9 +186,6 @@ fn parse_leaf(value: &[u8]) -> Option<(EntryIndex, Hash)> {
 }
 
 /// Returns index and leaf of the session's entries from position `from`, at most `limit` of them.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn session_entries(
     store: &impl Store,
     session: &SessionAt,
@@ -231,9 +224,6 @@ fn leaves(
 /// session.
 ///
 /// Reads one chunk of leaves and the chunk roots: 2,000 hashes for a session of a million entries.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn session_path(
     store: &impl Store,
     session: &SessionAt,

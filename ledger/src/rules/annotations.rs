@@ -63,7 +63,6 @@ impl Consequence {
     }
 
     /// Returns the name that the annotation has.
-    #[must_use]
     pub fn name(self) -> &'static str {
         Self::ALL
             .iter()
@@ -108,7 +107,7 @@ pub(crate) enum Approver {
 
 impl Approver {
     /// Reads `@approver`.
-    pub(super) fn of(policy: &Policy) -> Result<Self, RuleFault> {
+    pub(super) fn from_policy(policy: &Policy) -> Result<Self, RuleFault> {
         let consequence = annotation(policy, "containment").and_then(Consequence::parse);
         match annotation(policy, APPROVER) {
             None | Some("second_person") => Ok(Self::SecondPerson),
@@ -148,14 +147,12 @@ pub struct Rule {
 
 impl Rule {
     /// Returns whether a match stops a call, if the rule is enforced.
-    #[must_use]
     pub fn stops(&self) -> bool {
         self.consequence != Consequence::Alert
     }
 
     /// Returns the consequence of an evaluation error in a log of this apply version. By default
     /// it is that of a match, but only a critical rule contains anything.
-    #[must_use]
     pub fn on_error(&self, version: u32) -> Consequence {
         match self.stated_on_error {
             Some(stated) => stated,
@@ -228,7 +225,7 @@ impl Rule {
         };
 
         if Feature::Confirmations.is_in(version) {
-            faults.extend(Approver::of(policy).err());
+            faults.extend(Approver::from_policy(policy).err());
         }
 
         if !faults.is_empty() {

@@ -96,7 +96,7 @@ impl CedarEnvironment {
 }
 
 /// Reports a fault of the set as a whole, which has no location.
-fn of_set(fault: RuleFault) -> Vec<RuleProblem> {
+fn set_problems(fault: RuleFault) -> Vec<RuleProblem> {
     vec![RuleProblem {
         line: 0,
         column: 0,
@@ -124,7 +124,7 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
 
     // Sizes are checked before parsing, because the parser's stack grows with its input.
     if text.len() > bytes_max {
-        return Err(of_set(RuleFault::TooLong(text.len())));
+        return Err(set_problems(RuleFault::TooLong(text.len())));
     }
     let statements = statements(text);
     if let Some(problem) = statements
@@ -141,12 +141,12 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
             .collect::<Vec<_>>()
     })?;
     if set.templates().next().is_some() {
-        return Err(of_set(RuleFault::Template));
+        return Err(set_problems(RuleFault::Template));
     }
 
     let mut policies: Vec<Policy> = set.policies().cloned().collect();
     if policies.len() > rules_max {
-        return Err(of_set(RuleFault::TooMany(policies.len())));
+        return Err(set_problems(RuleFault::TooMany(policies.len())));
     }
     // Cedar numbers policies in the order of the text: policy0, policy1, ...
     policies.sort_by_key(|policy| number(policy.id().as_ref()));
@@ -185,7 +185,7 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
                         policy: policy.new_id(policy_id(&id)),
                         rule,
                         exception,
-                        guard: Guard::of(&json),
+                        guard: Guard::from_policy(&json),
                         attributes: attributes_read(&json),
                         tests_person: tests_person(&json),
                     });
@@ -270,7 +270,7 @@ fn depth(json: &serde_json::Value) -> usize {
 fn against_schema(schema: &Schema, text: &str, found: &[CheckedPolicy]) -> Vec<RuleProblem> {
     let set = match PolicySet::from_policies(found.iter().map(|it| it.policy.clone())) {
         Ok(set) => set,
-        Err(error) => return of_set(RuleFault::Syntax(error.to_string())),
+        Err(error) => return set_problems(RuleFault::Syntax(error.to_string())),
     };
 
     let result = Validator::new(schema.clone()).validate(&set, ValidationMode::Strict);
@@ -349,14 +349,14 @@ fn problem(
 impl CheckedRules {
     pub(super) fn action(&self, name: &str) -> Result<EntityUid, Vec<RuleProblem>> {
         EntityUid::from_str(&format!("Action::\"{name}\""))
-            .map_err(|error| of_set(RuleFault::Schema(error.to_string())))
+            .map_err(|error| set_problems(RuleFault::Schema(error.to_string())))
     }
 }
 
 /// Puts a policy beside the permit that lets everything else through.
 pub(super) fn with_permit(policy: Policy) -> Result<PolicySet, Vec<RuleProblem>> {
     PolicySet::from_policies([policy, CEDAR.permit.clone()])
-        .map_err(|error| of_set(RuleFault::Syntax(error.to_string())))
+        .map_err(|error| set_problems(RuleFault::Syntax(error.to_string())))
 }
 
 /// Whether a policy's action constraint can match an action.

@@ -154,8 +154,6 @@ impl Exception {
 
 impl Rule {
     /// Returns whether this stands for an exception.
-    #[doc(hidden)]
-    #[must_use]
     pub fn is_exception(&self) -> bool {
         self.id.starts_with(EXCEPTION_PREFIX)
     }
@@ -195,7 +193,6 @@ impl RuleSet {
 
     /// Returns the text without its exceptions, and the exceptions of each tenant. Each takes along
     /// the comments directly above it and after it, which may say what it is for.
-    #[must_use]
     pub fn split_exceptions(&self) -> (String, BTreeMap<String, String>) {
         let mut shared = String::new();
         let mut tenants = BTreeMap::<String, String>::new();
@@ -223,7 +220,6 @@ impl RuleSet {
     }
 
     /// Returns a sentence for each exception that no call can match at this time or later.
-    #[must_use]
     pub fn dead_exceptions(&self, now: UnixNanos) -> Vec<String> {
         let is_url =
             |name: &str| name.contains("://") || name.contains('@') || name.ends_with(".git");
@@ -249,7 +245,6 @@ impl RuleSet {
     }
 
     /// Returns the tenant of an exception; `None` for a rule.
-    #[must_use]
     pub fn tenant_of(&self, id: &str) -> Option<&str> {
         let exception = self.exceptions.iter().find(|it| it.id == id)?;
         Some(&exception.tenant)

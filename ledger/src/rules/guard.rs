@@ -55,7 +55,7 @@ enum Operand {
 
 impl Guard {
     /// Reads the conditions of a policy in Cedar's JSON.
-    pub(super) fn of(policy: &Json) -> Self {
+    pub(super) fn from_policy(policy: &Json) -> Self {
         let mut guard = Self {
             steps: Vec::new(),
             first: Next::Engine,
@@ -325,7 +325,7 @@ mod tests {
             let facts = Facts { action: name.to_owned(), ..message(&values) };
             for rules in &*RULE_SETS {
                 let Some(of) = rules.by_action.get(name) else { continue };
-                for candidate in rules.of_action(of).filter(|it| !it.guard.may_match((&facts).into())) {
+                for candidate in rules.for_action(of).filter(|it| !it.guard.may_match((&facts).into())) {
                     prop_assert_eq!(rules.evaluate_rule(&of.uid, candidate, (&facts).into()), None, "{}", candidate.id);
                 }
             }
@@ -338,7 +338,7 @@ mod tests {
         let quiet = super::super::unremarkable("tool_call");
         let of = rules.by_action.get("tool_call").unwrap();
         let asked: Vec<_> = rules
-            .of_action(of)
+            .for_action(of)
             .filter(|it| it.guard.may_match((&quiet).into()))
             .map(|it| it.id.as_str())
             .collect();

@@ -26,7 +26,6 @@ pub struct ImpossibleLiteral {
 
 impl RuleSet {
     /// Returns the texts in the rules that no event can match.
-    #[must_use]
     pub fn impossible_literals(&self) -> Vec<ImpossibleLiteral> {
         let mut found = Vec::new();
         for candidate in &self.candidates {

@@ -42,7 +42,6 @@ pub fn approval_scope(intent: &v1::ActionIntent) -> impl Iterator<Item = &v1::Re
 
 /// Returns whether an approver can choose a scope for this intent: its outline is whole, and says
 /// what later calls must equal.
-#[must_use]
 pub fn can_be_chosen(intent: &v1::ActionIntent) -> bool {
     let outline = intent.outline.as_ref();
     let asking = ask_first_resources(intent).count();

@@ -93,7 +93,7 @@ fn forget_if_idle(
 
     let mut removed = 0;
     if is_due {
-        let scope = session_scope::of(session, &counts.now.scope);
+        let scope = session_scope::scope_key(session, &counts.now.scope);
         for set in FORGOTTEN {
             for member in sets::first_members(writes, set, &scope, usize::MAX)? {
                 sets::remove(writes, set, &scope, member);

@@ -26,7 +26,7 @@ pub(crate) struct StoredIntent {
 
 impl StoredIntent {
     /// Returns `None` if the event is no intent.
-    pub(crate) fn of(event: &v1::Event, decision: &v1::Decision) -> Option<Self> {
+    pub(crate) fn from_event(event: &v1::Event, decision: &v1::Decision) -> Option<Self> {
         let Some(Body::ActionIntent(action)) = &event.body else {
             return None;
         };

@@ -108,7 +108,7 @@ pub(crate) struct EntryDraft<'a> {
 
 impl EntryDraft<'_> {
     /// An entry of no session.
-    pub(crate) fn of(body: v1::entry_core::Body) -> Self {
+    pub(crate) fn from_body(body: v1::entry_core::Body) -> Self {
         Self {
             body,
             session: None,
@@ -289,7 +289,8 @@ impl Log {
         recorded.facts.write_to(&mut self.facts);
         let layout = encoding::event(
             &mut self.entries,
-            (index, self.now),
+            index,
+            self.now,
             session.as_ref(),
             recorded,
         );

@@ -11,18 +11,19 @@ use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Returns an agent's product, if the apply version has products.
-pub(crate) fn of(agent: &str, version: u32) -> Option<&str> {
+pub(crate) fn product_name(agent: &str, version: u32) -> Option<&str> {
     product_of(agent).filter(|_| Feature::Products.is_in(version))
 }
 
 /// Returns the row of an agent's product, if that applies in place of its own.
 pub(crate) fn prevailing(
     writes: &WriteSet<'_>,
-    (tenant, agent): (&str, &str),
+    tenant: &str,
+    agent: &str,
     own: Option<&AgentRow>,
     version: u32,
 ) -> Result<Option<AgentRow>, StoreFault> {
-    let Some(product) = of(agent, version) else {
+    let Some(product) = product_name(agent, version) else {
         return Ok(None);
     };
     let row = writes.read::<AgentRow>(Table::Agents, &key::scoped(tenant, product))?;
@@ -37,5 +38,5 @@ pub(crate) fn registration(
     version: u32,
 ) -> Result<Option<AgentRow>, StoreFault> {
     let own = writes.read(Table::Agents, &key::scoped(tenant, agent))?;
-    Ok(prevailing(writes, (tenant, agent), own.as_ref(), version)?.or(own))
+    Ok(prevailing(writes, tenant, agent, own.as_ref(), version)?.or(own))
 }

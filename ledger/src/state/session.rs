@@ -205,7 +205,7 @@ pub(crate) struct SessionCache {
 }
 
 impl SessionCache {
-    pub(crate) fn of_log(log: u32) -> Self {
+    pub(crate) fn for_log(log: u32) -> Self {
         Self {
             log,
             ..Self::default()
@@ -371,7 +371,7 @@ impl SessionCache {
         let save = |writes: &mut WriteSet<'_>, binding: &SessionRow| {
             writes.put(Table::Sessions, &key, binding);
             if Feature::PersonSessions.is_in(version) {
-                person_sessions::enter(writes, (claim.tenant, claim.id), binding, next_ordinal)?;
+                person_sessions::enter(writes, claim.tenant, claim.id, binding, next_ordinal)?;
             }
             Ok::<_, StoreFault>(())
         };
@@ -464,13 +464,13 @@ mod tests {
     fn trait_bytes_count_only_while_cached() {
         let mut sessions = SessionCache::default();
         let (one, other) = (hold(&mut sessions, 1), hold(&mut sessions, 2));
-        sessions.keep_traits(one, CachedTraits::of_row(vec![1; 100]));
+        sessions.keep_traits(one, CachedTraits::from_row(vec![1; 100]));
         let held = sessions.traits_bytes;
-        assert_eq!(held, CachedTraits::of_row(vec![1; 100]).bytes());
+        assert_eq!(held, CachedTraits::from_row(vec![1; 100]).bytes());
         for _ in 0..9 {
             let unknown = sessions.take_traits(other);
             assert_eq!(unknown.bytes(), CachedTraits::default().bytes());
-            sessions.keep_traits(other, CachedTraits::of_row(vec![1; TRAITS_OF_ONE_MAX]));
+            sessions.keep_traits(other, CachedTraits::from_row(vec![1; TRAITS_OF_ONE_MAX]));
             assert_eq!(
                 sessions.traits_bytes, held,
                 "what is not held is not counted, in or out"
@@ -486,7 +486,7 @@ mod tests {
         let mut sessions = SessionCache::default();
         for number in 0..TRAITS_BYTES_MAX / (2 * row.len()) {
             let slot = hold(&mut sessions, number);
-            sessions.keep_traits(slot, CachedTraits::of_row(row.clone()));
+            sessions.keep_traits(slot, CachedTraits::from_row(row.clone()));
         }
         assert!(
             sessions.traits_bytes > TRAITS_BYTES_MAX,

@@ -300,7 +300,7 @@ pub(crate) struct CachedTraits {
 
 impl CachedTraits {
     #[cfg(test)]
-    pub(crate) fn of_row(row: Vec<u8>) -> Box<Self> {
+    pub(crate) fn from_row(row: Vec<u8>) -> Box<Self> {
         Box::new(Self {
             row,
             ..Self::default()

@@ -15,7 +15,8 @@ const LISTED_FROM: [u8; 1] = [Set::PersonSessionsFrom as u8];
 /// Lists a session whose binding is new, or has changed. `complete_from` is the first ordinal that no earlier entry gave out.
 pub(crate) fn enter(
     writes: &mut WriteSet<'_>,
-    (tenant, id): (&str, &str),
+    tenant: &str,
+    id: &str,
     binding: &SessionRow,
     complete_from: u64,
 ) -> Result<(), StoreFault> {

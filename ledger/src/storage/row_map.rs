@@ -84,7 +84,6 @@ impl Extent {
 )]
 impl RowMap {
     /// Returns the value under `key`, if the map has the key.
-    #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
         self.find(key).map(|row_id| self.value(row_id))
     }
@@ -102,13 +101,11 @@ impl RowMap {
     }
 
     /// Returns whether the map is empty.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
     /// Returns the approximate memory use of the rows.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes.len() + self.rows.len() * (size_of::<Extent>() + 2 * size_of::<RowId>())
     }

@@ -19,19 +19,19 @@ struct StoredScope {
 }
 
 /// Returns the prefix of the session with the key `session`, given what its counters have stored.
-pub(crate) fn of(session: &[u8], stored: &[u8]) -> RowKey {
+pub(crate) fn scope_key(session: &[u8], stored: &[u8]) -> RowKey {
     RowKey::from_slice(if stored.is_empty() { session } else { stored })
 }
 
 /// Returns the prefix of a session, during an apply.
 pub(crate) fn find(writes: &WriteSet<'_>, session: &[u8]) -> Result<RowKey, StoreFault> {
     let row: Option<StoredScope> = writes.read(Table::SessionCounts, session)?;
-    Ok(of(session, &row.unwrap_or_default().scope))
+    Ok(scope_key(session, &row.unwrap_or_default().scope))
 }
 
 /// Returns the prefix of a session.
 pub(crate) fn read(store: &impl Store, tenant: &str, id: &str) -> Result<RowKey, StoreFault> {
     let session = key::scoped(tenant, id);
     let row: Option<StoredScope> = row::read(store, Table::SessionCounts, &session)?;
-    Ok(of(&session, &row.unwrap_or_default().scope))
+    Ok(scope_key(&session, &row.unwrap_or_default().scope))
 }

@@ -173,7 +173,7 @@ fn turn_at(writes: &WriteSet<'_>, key: &[u8]) -> Result<Option<u64>, StoreFault>
 }
 
 /// Records the first read of a resource, and returns whether this was it.
-pub(crate) fn note_read(
+pub(crate) fn record_read(
     writes: &mut WriteSet<'_>,
     scope: &[u8],
     uri: &str,
@@ -188,7 +188,7 @@ pub(crate) fn note_read(
 }
 
 /// Records a resource returned by the outcome of the session's own write.
-pub(crate) fn note_shown(
+pub(crate) fn record_shown(
     writes: &mut WriteSet<'_>,
     scope: &[u8],
     uri: &str,
@@ -262,11 +262,11 @@ pub(crate) fn approved(writes: &WriteSet<'_>, agent: &[u8], name: &str) -> RowKe
 
 /// The key of a row about a name that may be long.
 pub(crate) fn named(writes: &WriteSet<'_>, tenant: &str, name: &str) -> RowKey {
-    of_member(tenant, writes.member(name))
+    member_key(tenant, writes.member(name))
 }
 
 /// Like `named`, given the digest of the name.
-pub(crate) fn of_member(tenant: &str, member: Member) -> RowKey {
+pub(crate) fn member_key(tenant: &str, member: Member) -> RowKey {
     key::join(&[&key::length(tenant), tenant.as_bytes(), &member.0])
 }
 

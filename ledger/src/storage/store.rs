@@ -34,7 +34,6 @@ macro_rules! tables {
             pub const ALL: [Self; [$($name),*].len()] = [$(Self::$table),*];
 
             /// Returns the name under which a store keeps the table.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$table => $name,)*
@@ -42,7 +41,6 @@ macro_rules! tables {
             }
 
             /// Returns whether lookups in the table usually hit or miss.
-            #[must_use]
             pub const fn lookups(self) -> Lookups {
                 match self {
                     $(Self::$table => Lookups::$lookups,)*
@@ -245,7 +243,6 @@ impl Table {
     ];
 
     /// Returns the table of this [name](Self::name).
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|table| table.name() == name)
     }
@@ -264,13 +261,11 @@ impl Table {
     }
 
     /// Returns whether the next log begins with the rows of the table.
-    #[must_use]
     pub const fn is_inherited(self) -> bool {
         matches!(self.fate(), Fate::Inherited)
     }
 
     /// Returns whether the next log begins with this table empty.
-    #[must_use]
     pub const fn is_left(self) -> bool {
         matches!(self.fate(), Fate::Left)
     }
@@ -372,15 +367,9 @@ pub(crate) const CALLS: (Table, KeyRange<'static>) = (
 /// A store that a replay can fill.
 pub trait WritableStore: Store {
     /// Commits `changes` atomically.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
     fn write(&mut self, changes: Changes) -> Result<(), StoreFault>;
 
     /// Removes what stays with a log that ends: the tables that are [left](Table::is_left).
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
     fn leave_log(&mut self) -> Result<(), StoreFault>;
 }
 

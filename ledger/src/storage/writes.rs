@@ -77,13 +77,13 @@ impl<'a> WriteSet<'a> {
 
     /// Like [`Self::new`], for the apply that appends entry `next`. The cache must see every write
     /// to the store from now on.
-    pub(crate) fn of_apply(
+    pub(crate) fn for_apply(
         store: &'a dyn Store,
         memory: &'a mut RowCache,
         next: EntryIndex,
     ) -> Self {
         let mut writes = Self::new(store, memory);
-        writes.memory.get_mut().note_next(next);
+        writes.memory.get_mut().set_next(next);
         writes
     }
 
@@ -122,7 +122,7 @@ impl<'a> WriteSet<'a> {
         key: &[u8],
         see: impl FnOnce(Option<&[u8]>) -> Result<T, StoreFault>,
     ) -> Result<T, StoreFault> {
-        let known = self.memory.borrow().of(table).map.find(key);
+        let known = self.memory.borrow().rows(table).map.find(key);
         let found = match known {
             Some(row_id) => RowHandle(table, row_id),
             None if self.memory.borrow().has_all_like(table, key) => return see(None),
@@ -136,7 +136,7 @@ impl<'a> WriteSet<'a> {
     /// lookup.
     #[inline]
     pub(crate) fn find(&self, table: Table, key: &[u8]) -> Result<RowHandle, StoreFault> {
-        let known = self.memory.borrow().of(table).map.find(key);
+        let known = self.memory.borrow().rows(table).map.find(key);
         known.map_or_else(
             || self.load(table, key),
             |row_id| Ok(RowHandle(table, row_id)),
@@ -150,7 +150,7 @@ impl<'a> WriteSet<'a> {
             table,
             self.memory
                 .borrow_mut()
-                .of_mut(table)
+                .rows_mut(table)
                 .map
                 .put(key, value.as_deref()),
         ))
@@ -164,7 +164,7 @@ impl<'a> WriteSet<'a> {
         see: impl FnOnce(&[u8], Option<&[u8]>) -> T,
     ) -> T {
         let memory = self.memory.borrow();
-        let rows = &memory.of(table).map;
+        let rows = &memory.rows(table).map;
         see(rows.key(row_id), rows.value(row_id))
     }
 
@@ -191,7 +191,7 @@ impl<'a> WriteSet<'a> {
             table.is_cached(),
             "places of other tables are given out again"
         );
-        if let Some(known) = self.memory.borrow().of(table).decoded(row_id) {
+        if let Some(known) = self.memory.borrow().rows(table).decoded(row_id) {
             return Ok(Some(known));
         }
 
@@ -199,7 +199,7 @@ impl<'a> WriteSet<'a> {
         Ok(row.inspect(|row| {
             self.memory
                 .borrow_mut()
-                .of_mut(table)
+                .rows_mut(table)
                 .keep_decoded(row_id, Arc::clone(row))
         }))
     }
@@ -230,7 +230,7 @@ impl<'a> WriteSet<'a> {
         for (key, value) in self
             .memory
             .borrow()
-            .of(table)
+            .rows(table)
             .written()
             .filter(|(key, _)| key.starts_with(prefix))
         {
@@ -254,7 +254,7 @@ impl<'a> WriteSet<'a> {
         let mut keys: BTreeSet<_> = committed.into_iter().map(|row| row.key).collect();
 
         let memory = self.memory.borrow();
-        let written = memory.of(table).written().map(|(key, _)| key);
+        let written = memory.rows(table).written().map(|(key, _)| key);
         keys.extend(written.filter(|key| *key >= from).map(<[u8]>::to_vec));
         Ok(keys.into_iter().take(limit).collect())
     }
@@ -269,7 +269,7 @@ impl<'a> WriteSet<'a> {
         let committed = scan::first_page(&self.store, Table::Members, prefix, limit)?;
 
         let memory = self.memory.borrow();
-        let rows = memory.of(Table::Members);
+        let rows = memory.rows(Table::Members);
         let mut sorted = self.members.borrow_mut();
         for key in rows.keys_written_after(sorted.writes_seen) {
             sorted.keys.insert(key.to_vec());
@@ -292,7 +292,7 @@ impl<'a> WriteSet<'a> {
     pub(crate) fn removed(&self, table: Table) -> BTreeSet<Vec<u8>> {
         self.memory
             .borrow()
-            .of(table)
+            .rows(table)
             .written()
             .filter(|(_, value)| value.is_none())
             .map(|(key, _)| key.to_vec())
@@ -306,10 +306,10 @@ impl<'a> WriteSet<'a> {
         let row_id = self
             .memory
             .get_mut()
-            .of_mut(table)
+            .rows_mut(table)
             .map
             .put(key.as_ref(), Some(&self.encoded));
-        self.note(RowHandle(table, row_id));
+        self.mark_changed(RowHandle(table, row_id));
     }
 
     pub(crate) fn put_bytes(
@@ -325,10 +325,10 @@ impl<'a> WriteSet<'a> {
     pub(crate) fn update(&mut self, found: RowHandle, row: &impl Message) {
         self.encoded.clear();
         row.encode_raw(&mut self.encoded);
-        let rows = &mut self.memory.get_mut().of_mut(found.0).map;
+        let rows = &mut self.memory.get_mut().rows_mut(found.0).map;
         if rows.value(found.1).unwrap_or_default() != self.encoded {
             rows.set(found.1, Some(&self.encoded));
-            self.note(found);
+            self.mark_changed(found);
         }
     }
 
@@ -338,13 +338,13 @@ impl<'a> WriteSet<'a> {
     }
 
     fn write(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) {
-        let row_id = self.memory.get_mut().of_mut(table).map.put(key, value);
-        self.note(RowHandle(table, row_id));
+        let row_id = self.memory.get_mut().rows_mut(table).map.put(key, value);
+        self.mark_changed(RowHandle(table, row_id));
     }
 
-    fn note(&mut self, found: RowHandle) {
+    fn mark_changed(&mut self, found: RowHandle) {
         let RowHandle(table, row_id) = found;
-        self.memory.get_mut().of_mut(table).note_written(row_id);
+        self.memory.get_mut().rows_mut(table).mark_written(row_id);
         if table.is_digested() {
             self.of_entry.push(found);
         }
@@ -354,9 +354,9 @@ impl<'a> WriteSet<'a> {
     /// committed.
     pub(crate) fn add(&mut self, table: Table, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         debug_assert!(!table.is_digested(), "what is digested belongs to an entry");
-        let rows = self.memory.get_mut().of_mut(table);
+        let rows = self.memory.get_mut().rows_mut(table);
         let row_id = rows.map.push(key.as_ref(), Some(value.as_ref()));
-        rows.note_written(row_id);
+        rows.mark_written(row_id);
     }
 
     /// Returns the digest of a name, from the cache if it was used recently.
@@ -368,14 +368,14 @@ impl<'a> WriteSet<'a> {
     /// the next entry's.
     pub(crate) fn end_entry(&mut self, written: &mut Vec<u8>) {
         let memory = &**self.memory.get_mut();
-        let key = |RowHandle(table, row_id): &RowHandle| memory.of(*table).map.key(*row_id);
+        let key = |RowHandle(table, row_id): &RowHandle| memory.rows(*table).map.key(*row_id);
         self.of_entry.sort_unstable_by(|one, other| {
             one.0.cmp(&other.0).then_with(|| key(one).cmp(key(other)))
         });
         self.of_entry.dedup();
 
         for found in self.of_entry.drain(..) {
-            let value = memory.of(found.0).map.value(found.1);
+            let value = memory.rows(found.0).map.value(found.1);
             written.push(found.0 as u8);
             push(written, key(&found));
             written.push(value.is_some().into());

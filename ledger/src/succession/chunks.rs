@@ -52,7 +52,7 @@ impl Default for ChunkHasher {
 impl ChunkHasher {
     /// Marks the chunks of changed rows as stale. Must be called with every change committed to the
     /// store.
-    pub fn note(&mut self, changes: &Changes) {
+    pub fn mark_stale(&mut self, changes: &Changes) {
         for row in changes
             .rows
             .iter()
@@ -72,15 +72,11 @@ impl ChunkHasher {
     }
 
     /// Returns how many chunks are left to hash; `None` until each was hashed once.
-    #[must_use]
     pub fn behind(&self) -> Option<usize> {
         self.is_warm.then_some(self.stale.len())
     }
 
     /// Hashes at most `chunks` chunks, of 256 rows on average.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
     pub fn advance(&mut self, store: &impl Store, chunks: usize) -> Result<(), StoreFault> {
         for _ in 0..chunks {
             let ahead = self
@@ -204,7 +200,7 @@ mod tests {
                     .map(change)
                     .collect(),
             };
-            following.note(&changes);
+            following.mark_stale(&changes);
             store.commit(changes);
             following.advance(&store, round % 9)?;
             let (mut followed, mut fresh) = (following.clone(), ChunkHasher::default());

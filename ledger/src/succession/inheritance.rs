@@ -22,10 +22,7 @@ pub struct Inheritance {
 
 impl Inheritance {
     /// Hashes what `tally` has not hashed yet, and picks the rest.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
-    pub fn of(store: &impl Store, mut tally: ChunkHasher) -> Result<Self, StoreFault> {
+    pub fn load(store: &impl Store, mut tally: ChunkHasher) -> Result<Self, StoreFault> {
         tally.advance(store, usize::MAX)?;
         let picked: Vec<_> = picked::rows(store)?.into_iter().collect();
         let rows = tally.chunks.values().map(|(_, rows)| rows).sum::<u64>() + picked.len() as u64;
@@ -50,21 +47,16 @@ impl Inheritance {
     }
 
     /// Returns the root that the successor's genesis names.
-    #[must_use]
     pub fn root(&self) -> Hash {
         chunks::root(self.leaves.clone())
     }
 
     /// Returns the number of rows.
-    #[must_use]
     pub fn rows(&self) -> u64 {
         self.rows
     }
 
     /// Proves at most `limit` rows of a table, from a key on.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
     pub fn prove(
         &self,
         store: &impl Store,

@@ -42,10 +42,7 @@ pub struct StartingState {
 
 impl StartingState {
     /// Finds out which rows the successor needs.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
-    pub fn of(ended: &impl Store) -> Result<Self, StoreFault> {
+    pub fn from_ended(ended: &impl Store) -> Result<Self, StoreFault> {
         let recorder = Recorder {
             store: ended,
             read: RefCell::default(),
@@ -61,13 +58,11 @@ impl StartingState {
 
     /// Returns the rows from a key of a table on, in the order of tables and keys, until they have
     /// `bytes_max` bytes. It returns none only at the end.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
     pub fn page(
         &self,
         ended: &impl Store,
-        (first, from): (Table, &[u8]),
+        first: Table,
+        from: &[u8],
         bytes_max: usize,
     ) -> Result<Vec<v1::InheritedRow>, StoreFault> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
@@ -137,7 +132,7 @@ struct Recorder<'a, S> {
 }
 
 impl<S> Recorder<'_, S> {
-    fn note(&self, table: Table, key: &[u8], value: &[u8]) {
+    fn record(&self, table: Table, key: &[u8], value: &[u8]) {
         if !table.is_inherited() {
             let mut read = self.read.borrow_mut();
             read.insert((table, key.to_vec()), value.to_vec());
@@ -148,7 +143,7 @@ impl<S> Recorder<'_, S> {
 impl<S: Store> Store for Recorder<'_, S> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
         let value = self.store.get(table, key)?;
-        Ok(value.inspect(|value| self.note(table, key, value)))
+        Ok(value.inspect(|value| self.record(table, key, value)))
     }
 
     fn scan(
@@ -160,7 +155,7 @@ impl<S: Store> Store for Recorder<'_, S> {
     ) -> Result<Vec<Row>, StoreFault> {
         let rows = self.store.scan(table, range, direction, limit)?;
         for row in &rows {
-            self.note(table, &row.key, &row.value);
+            self.record(table, &row.key, &row.value);
         }
         Ok(rows)
     }

@@ -37,16 +37,13 @@ impl Sweep {
     pub const TABLES: [Table; 3] = [Table::Intents, CALLS.0, Table::Entries];
 
     /// Finds what a state refers to. The store must not change meanwhile.
-    ///
-    /// # Errors
-    /// [`StoreFault`] when the store fails.
-    pub fn of(store: &impl Store) -> Result<Self, StoreFault> {
+    pub fn load(store: &impl Store) -> Result<Self, StoreFault> {
         let HeadRow { kept_from, .. } =
             row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
         Self::before(store, kept_from)
     }
 
-    /// Like [`Self::of`], as if the entries from `kept_from` on were the ones that are kept.
+    /// Like [`Self::load`], as if the entries from `kept_from` on were the ones that are kept.
     pub(super) fn before(store: &impl Store, kept_from: u64) -> Result<Self, StoreFault> {
         let mut referred: Vec<u64> = (0..=logs::log_of(kept_from)).map(logs::first).collect();
 
@@ -92,7 +89,6 @@ impl Sweep {
     }
 
     /// Returns the key range in which a table has rows to drop.
-    #[must_use]
     pub fn range(&self, table: Table) -> (Vec<u8>, Vec<u8>) {
         match table {
             Table::Entries => (Vec::new(), key::entry(EntryIndex(self.kept_from)).to_vec()),
@@ -122,7 +118,6 @@ impl Sweep {
     }
 
     /// Returns whether a row may be dropped. An unreadable row is kept.
-    #[must_use]
     pub fn drops(&self, table: Table, key: &[u8], value: &[u8]) -> bool {
         let is_gone = |index: u64| !self.keeps_entry(index);
         match table {

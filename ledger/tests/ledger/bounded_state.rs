@@ -81,7 +81,7 @@ struct Recorder {
 }
 
 impl Recorder {
-    fn of((world, collector): (World, Collector)) -> Self {
+    fn new((world, collector): (World, Collector)) -> Self {
         Self {
             world,
             collector,
@@ -90,7 +90,7 @@ impl Recorder {
     }
 
     fn facts(&mut self, event: v1::Event) -> v1::Facts {
-        self.world.ledger.note_facts();
+        self.world.ledger.collect_facts();
         self.collector.append(&mut self.world, vec![event]).unwrap();
         let facts = self.world.ledger.take_facts().pop();
         v1::Facts::decode(facts.expect("the event is admitted").entry).unwrap()
@@ -195,7 +195,7 @@ proptest! {
 
     #[test]
     fn forgetting_makes_no_fact_milder(story in prop::collection::vec(happening(), 20..70)) {
-        let (mut forgetful, mut truth) = (Recorder::of(under_version_4()), Recorder::of(under_version_4()));
+        let (mut forgetful, mut truth) = (Recorder::new(under_version_4()), Recorder::new(under_version_4()));
         for happening in story {
             let Some(event) = happening else {
                 truth.world.now += LONG_IDLE_NS;
@@ -216,7 +216,7 @@ proptest! {
 
 #[test]
 fn only_long_idle_sessions_lose_their_sets() {
-    let mut it = Recorder::of(under_version_4());
+    let mut it = Recorder::new(under_version_4());
     it.facts(reads("idle", &uris(1..2)));
     it.facts(reads("busy", &uris(1..2)));
     it.world.now += LONG_IDLE_NS;
@@ -238,7 +238,7 @@ fn only_long_idle_sessions_lose_their_sets() {
 
 #[test]
 fn session_of_an_earlier_version_is_idle_from_the_first_end() {
-    let mut it = Recorder::of(World::with_collector());
+    let mut it = Recorder::new(World::with_collector());
     it.facts(reads("old", &uris(1..2)));
     it.world.now += LONG_IDLE_NS;
     raise(&mut it.world);
@@ -253,8 +253,8 @@ fn session_of_an_earlier_version_is_idle_from_the_first_end() {
 #[test]
 fn set_that_fills_with_recounted_members_still_counts() {
     let (mut forgetful, mut truth) = (
-        Recorder::of(under_version_4()),
-        Recorder::of(under_version_4()),
+        Recorder::new(under_version_4()),
+        Recorder::new(under_version_4()),
     );
     let wide_reads = |session: &'static str, count: u64| {
         (0..count).map(move |at| {
@@ -284,7 +284,7 @@ fn set_that_fills_with_recounted_members_still_counts() {
 
 #[test]
 fn full_set_of_an_agent_drops_its_oldest_members() {
-    let mut it = Recorder::of(under_version_4());
+    let mut it = Recorder::new(under_version_4());
     for first in (0..AGENT_SET_MAX).step_by(64) {
         it.facts(reads("s", &uris(first..first + 64)));
     }

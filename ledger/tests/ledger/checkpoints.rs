@@ -34,7 +34,7 @@ fn line(node: u8, seed: u8, signed: &str) -> NoteSignature {
             signed,
         ))
         .to_bytes();
-    NoteSignature::of_cosigner(&key_of_node, 1_700_000_100, &signature)
+    NoteSignature::by_cosigner(&key_of_node, 1_700_000_100, &signature)
 }
 
 pub fn note(text: &str, nodes: &[u8]) -> Vec<u8> {

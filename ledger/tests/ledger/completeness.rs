@@ -419,7 +419,7 @@ fn check(world: &World, pages: &[v1::LineagePage]) -> Vec<Vec<u64>> {
             check_map(range, commitment.map_root);
             let of = range.key.clone().unwrap();
             let (next, indexes) = joined
-                .entry(v1_key::Sorted::of(&of))
+                .entry(v1_key::Sorted::for_key(&of))
                 .or_insert_with(|| (range.from, Vec::new()));
             assert_eq!(*next, range.from, "ranges join without a gap");
             *next += range.indexes.len() as u64;
@@ -548,7 +548,7 @@ mod v1_key {
     pub struct Sorted(i32, String);
 
     impl Sorted {
-        pub fn of(key: &v1::Key) -> Self {
+        pub fn for_key(key: &v1::Key) -> Self {
             Self(key.dimension, key.value.clone())
         }
 

@@ -17,7 +17,7 @@ struct Types {
 }
 
 impl Types {
-    fn of(message: MessageDescriptor) -> Self {
+    fn from_message(message: MessageDescriptor) -> Self {
         let mut types = Self::default();
         types.meet(message);
         types
@@ -124,7 +124,8 @@ fn page() -> String {
 #[test]
 fn format_docs_list_every_event_field() {
     let pool = DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap();
-    let lines = Types::of(pool.get_message_by_name("proofline.v1.Event").unwrap()).lines();
+    let lines =
+        Types::from_message(pool.get_message_by_name("proofline.v1.Event").unwrap()).lines();
     let page = page();
     assert!(
         page.contains(&format!("```\n{lines}```")),

@@ -37,7 +37,7 @@ fn node_key(node: u8) -> VerifierKey {
 
 pub fn policy() -> Policy {
     let log = verifier_key(ORIGIN, SignatureType::Ed25519, 10);
-    Policy::of_cluster(log, (1..=3).map(node_key).collect(), Threshold::Of(2)).unwrap()
+    Policy::for_cluster(log, (1..=3).map(node_key).collect(), Threshold::Of(2)).unwrap()
 }
 
 /// Signs the tree of the world as the log and two of its nodes.
@@ -51,7 +51,7 @@ pub fn checkpoint(world: &World, size: TreeSize) -> Vec<u8> {
     };
     let text = head.note_text();
     let log = verifier_key(ORIGIN, SignatureType::Ed25519, 10);
-    let mut signatures = vec![NoteSignature::of_log(
+    let mut signatures = vec![NoteSignature::by_log(
         &log,
         &key(10).sign(text.as_bytes()).to_bytes(),
     )];
@@ -59,7 +59,7 @@ pub fn checkpoint(world: &World, size: TreeSize) -> Vec<u8> {
         let signature = key(20 + node)
             .sign(&cosignature_signed_bytes(1_700_000_100, &text))
             .to_bytes();
-        signatures.push(NoteSignature::of_cosigner(
+        signatures.push(NoteSignature::by_cosigner(
             &node_key(node),
             1_700_000_100,
             &signature,

@@ -245,7 +245,7 @@ fn any_hold_defers_when_ancestry_is_too_large() {
 #[test]
 fn payload_subject_is_derived_from_the_entry() {
     let of = |key_ref: &str, event: v1::Event| {
-        Subject::of(&event, &commitment(b"x", key_ref)).map(|it| (it.issuer, it.subject))
+        Subject::from_event(&event, &commitment(b"x", key_ref)).map(|it| (it.issuer, it.subject))
     };
     let named = |key_ref: &str| of(key_ref, with_payload("s", "a", key_ref));
     let pair = |issuer: &str, subject: &str| Some((issuer.to_owned(), subject.to_owned()));
@@ -282,7 +282,7 @@ fn payload_subject_is_derived_from_the_entry() {
     };
     let known: Vec<_> = payloads
         .iter()
-        .map(|it| Subject::of(&crowded, it).is_some())
+        .map(|it| Subject::from_event(&crowded, it).is_some())
         .collect();
     assert_eq!(
         known,

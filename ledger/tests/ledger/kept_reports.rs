@@ -12,7 +12,7 @@ use crate::{
     world::*,
 };
 
-fn of_another_person(mut event: v1::Event) -> v1::Event {
+fn with_another_person(mut event: v1::Event) -> v1::Event {
     event.attribution.as_mut().unwrap().initiator = Some(human("u-2"));
     event
 }
@@ -49,9 +49,9 @@ fn mismatched_report_is_recorded_and_changes_nothing_in_its_session() {
     let own = intent("s", 1, "look", Vec::new());
     one(&mut world, &mut collector, own.clone());
 
-    let wire = of_another_person(intent("s", 2, "wire", Vec::new()));
-    let note = of_another_person(intent("s", 3, "note", Vec::new()));
-    let ends = [&note, &of_another_person(own)].map(|it| outcome(it, OutcomeStatus::Succeeded));
+    let wire = with_another_person(intent("s", 2, "wire", Vec::new()));
+    let note = with_another_person(intent("s", 3, "note", Vec::new()));
+    let ends = [&note, &with_another_person(own)].map(|it| outcome(it, OutcomeStatus::Succeeded));
     let reports = [&[wire, note][..], &ends].concat();
     let receipt = collector.append(&mut world, reports).unwrap();
 
@@ -84,7 +84,7 @@ fn mismatched_request_is_rejected() {
 
     let request = v1::Event {
         tool_maps_digest: proofline_ledger::tool_maps_digest(&v1::RuleBundle::default()).to_vec(),
-        ..of_another_person(intent("s", 2, "wire", Vec::new()))
+        ..with_another_person(intent("s", 2, "wire", Vec::new()))
     };
     let receipt = one(&mut world, &mut collector, request);
     assert_eq!(receipt.rejection(), RejectionReason::SessionMismatch);

@@ -61,7 +61,7 @@ impl Store for CountingStore<'_> {
 }
 
 /// A collector of another tenant.
-fn of_tenant(world: &mut World, tenant: &str, seed: u8) -> Collector {
+fn tenant_collector(world: &mut World, tenant: &str, seed: u8) -> Collector {
     let mut collector = Collector::new(&format!("gateway-{tenant}"), seed);
     let scope = v1::RegisterCollector {
         tenant_id: tenant.to_owned(),
@@ -111,7 +111,7 @@ fn approval_page_reads_only_returned_rows() {
         &rule("pay", "require_approval", "context.tool == \"pay\""),
     )
     .unwrap();
-    let mut other = of_tenant(&mut world, "other", 70);
+    let mut other = tenant_collector(&mut world, "other", 70);
     other
         .append(
             &mut world,
@@ -194,7 +194,7 @@ fn unresolved(
 #[test]
 fn unresolved_intent_scan_skips_other_rows() {
     let (mut world, mut collector) = World::with_collector();
-    let mut crowd = of_tenant(&mut world, "crowd", 70);
+    let mut crowd = tenant_collector(&mut world, "crowd", 70);
     crowd
         .append(
             &mut world,
@@ -254,9 +254,9 @@ fn unresolved_intent_scan_skips_other_rows() {
 #[test]
 fn skipping_tenants_is_bounded() {
     let (mut world, _) = World::with_collector();
-    let mut one = of_tenant(&mut world, "a", 70);
-    let mut two = of_tenant(&mut world, "b", 71);
-    let mut three = of_tenant(&mut world, "c", 72);
+    let mut one = tenant_collector(&mut world, "a", 70);
+    let mut two = tenant_collector(&mut world, "b", 71);
+    let mut three = tenant_collector(&mut world, "c", 72);
     let old = three
         .append(&mut world, vec![intent("c", 1, "query")])
         .unwrap()
@@ -298,7 +298,7 @@ fn remaining_tenants_go_to_the_next_page() {
     let young = UnixNanos(world.now);
     for number in 0..=TENANTS_SKIPPED_MAX {
         let tenant = format!("t-{number:03}");
-        let mut collector = of_tenant(&mut world, &tenant, 70);
+        let mut collector = tenant_collector(&mut world, &tenant, 70);
         collector
             .append(&mut world, vec![intent(&tenant, 1, "query")])
             .unwrap();
@@ -390,7 +390,7 @@ fn hold_pages_include_tenant_and_global_holds() {
 #[test]
 fn tools_are_paged_within_their_tenant() {
     let (mut world, mut collector) = World::with_collector();
-    let mut other = of_tenant(&mut world, "other", 70);
+    let mut other = tenant_collector(&mut world, "other", 70);
     let defined = |tenant: &str, name: &str| {
         let body = v1::ToolDefined {
             name: name.to_owned(),

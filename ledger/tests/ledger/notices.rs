@@ -52,13 +52,14 @@ fn on_call() -> v1::Outlet {
 }
 
 fn call(world: &mut World, collector: &mut Collector, session: &str, tool: &str) -> u64 {
-    call_at(world, collector, (session, tool), world.now)
+    call_at(world, collector, session, tool, world.now)
 }
 
 fn call_at(
     world: &mut World,
     collector: &mut Collector,
-    (session, tool): (&str, &str),
+    session: &str,
+    tool: &str,
     observed_unix_ns: u64,
 ) -> u64 {
     let mut event = v1::Event {
@@ -165,8 +166,8 @@ fn notice_names_the_rule_that_needs_the_second_person() {
 fn old_events_send_no_notification() {
     let (mut world, mut collector) = listening(vec![on_call()]);
     let last_month = world.now - 700 * HOUR_NS;
-    call_at(&mut world, &mut collector, ("s-1", "pay"), last_month);
-    call_at(&mut world, &mut collector, ("s-1", "read"), last_month);
+    call_at(&mut world, &mut collector, "s-1", "pay", last_month);
+    call_at(&mut world, &mut collector, "s-1", "read", last_month);
     assert!(said(&world, "on-call").is_empty());
     assert!(
         listing::approvals(&world.store, TENANT, ListFilter::Open, EntryIndex(0), 10)

@@ -19,7 +19,7 @@ pub fn raise(world: &mut World) {
         .unwrap();
 }
 
-pub fn of_person(session: &str, subject: &str) -> v1::Event {
+pub fn person_event(session: &str, subject: &str) -> v1::Event {
     let mut event = event(session, "a");
     event.attribution.as_mut().unwrap().initiator = Some(human(subject));
     event
@@ -68,8 +68,8 @@ fn persons_sessions_cost_the_same_in_a_larger_ledger() {
     let costs = [1, 200].map(|count| {
         let events = (0..count).flat_map(|n| {
             [
-                of_person("own", "ada"),
-                of_person(&format!("other-{n}"), "bob"),
+                person_event("own", "ada"),
+                person_event(&format!("other-{n}"), "bob"),
             ]
         });
         collector.append(&mut world, events.collect()).unwrap();
@@ -84,8 +84,8 @@ fn persons_sessions_are_whole_across_the_upgrade() {
     let (mut world, mut collector) = World::with_collector();
     let before = vec![
         unattributed("s0"),
-        of_person("s1", "ada"),
-        of_person("s2", "bob"),
+        person_event("s1", "ada"),
+        person_event("s2", "bob"),
     ];
     collector.append(&mut world, before).unwrap();
     raise(&mut world);
@@ -93,12 +93,12 @@ fn persons_sessions_are_whole_across_the_upgrade() {
 
     // Two sessions get their person late, one of them from before the upgrade.
     let after = vec![
-        of_person("s0", "ada"),
+        person_event("s0", "ada"),
         unattributed("s3"),
-        of_person("s4", "bob"),
-        of_person("s5", "ada"),
-        of_person("s3", "ada"),
-        of_person("s6", "eve"),
+        person_event("s4", "bob"),
+        person_event("s5", "ada"),
+        person_event("s3", "ada"),
+        person_event("s6", "eve"),
     ];
     collector.append(&mut world, after).unwrap();
 

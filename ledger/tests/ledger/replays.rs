@@ -799,7 +799,7 @@ proptest! {
     ) {
         let (_, log) = live(&steps);
         let (mut world, recent) = (World::empty(), RecentKeys::default());
-        world.ledger.note_keys();
+        world.ledger.collect_keys();
         let mut index = KeyIndex::open(&world.store).unwrap();
         let advance = |index: &mut KeyIndex, world: &World, to: TreeSize| {
             while index.size() < to {
@@ -820,7 +820,7 @@ proptest! {
             found.into_iter().for_each(|found| recent.push(found));
             if n == restart.index(40) {
                 world.reopen();
-                world.ledger.note_keys();
+                world.ledger.collect_keys();
             }
             if asked >> (n % 64) & 1 == 1 {
                 let new = world.ledger.tree_size().0 - index.size().0;

@@ -19,11 +19,11 @@ use crate::world::*;
 /// Ends the log, and returns the starting state of its successor, in small pages, and its size.
 fn end_log(world: &mut World) -> (Vec<Change>, u64) {
     let ending = end(world);
-    let selection = StartingState::of(&world.store).unwrap();
+    let selection = StartingState::from_ended(&world.store).unwrap();
 
     let (mut rows, mut from) = (Vec::new(), (Table::Head, Vec::new()));
     loop {
-        let page = selection.page(&world.store, (from.0, &from.1), 30_000);
+        let page = selection.page(&world.store, from.0, &from.1, 30_000);
         let page = page.unwrap();
         let Some(last) = page.last() else { break };
 

@@ -391,7 +391,7 @@ fn refused_seal_of_old_session_changes_nothing() {
     change(&mut world, &mut collector);
 
     let inherited = |world: &World| {
-        Inheritance::of(&world.store, ChunkHasher::default())
+        Inheritance::load(&world.store, ChunkHasher::default())
             .unwrap()
             .root()
     };
@@ -464,7 +464,7 @@ pub fn fill(world: &mut World, collector: &mut Collector) {
 
 /// Drops what a node may drop, and returns from which tables.
 pub fn sweep(world: &mut World) -> Vec<Table> {
-    let (sweep, mut rows) = (Sweep::of(&world.store).unwrap(), Vec::new());
+    let (sweep, mut rows) = (Sweep::load(&world.store).unwrap(), Vec::new());
     for table in Sweep::TABLES {
         let (from, to) = sweep.range(table);
         let found = world
@@ -594,7 +594,7 @@ fn inherited_rows_are_proven_by_the_genesis() {
     let ending = end(&mut world);
     let old = world.store.clone();
     let named = succeed(&mut world, ending).unwrap();
-    let (inheritance, mut proven) = (Inheritance::of(&old, ChunkHasher::default()).unwrap(), 0);
+    let (inheritance, mut proven) = (Inheritance::load(&old, ChunkHasher::default()).unwrap(), 0);
     for table in Table::ALL {
         let mut from = Vec::new();
         while let page @ [.., last] = &inheritance.prove(&old, table, &from, 333).unwrap()[..] {

@@ -40,7 +40,7 @@ fn erased_by(world: &World, payload: &CommittedPayload) -> Option<u64> {
         .map(|erasure| erasure.index.0)
 }
 
-fn of_sessions(sessions: &[&str]) -> v1::ErasePayloads {
+fn erase_sessions(sessions: &[&str]) -> v1::ErasePayloads {
     let session_ids = sessions.iter().map(|id| (*id).to_owned()).collect();
     v1::ErasePayloads {
         tenant_id: TENANT.to_owned(),
@@ -50,7 +50,7 @@ fn of_sessions(sessions: &[&str]) -> v1::ErasePayloads {
     }
 }
 
-fn of_entry(payload: &CommittedPayload) -> v1::ErasePayloads {
+fn erase_entry(payload: &CommittedPayload) -> v1::ErasePayloads {
     v1::ErasePayloads {
         ground: "a secret".to_owned(),
         ..payloads::erasure_of_entry(payload.index, payload.event())
@@ -98,7 +98,10 @@ fn version_2_refuses_version_3_features() {
             in_force: 2,
         },
     );
-    assert_eq!(order(&mut world, of_sessions(&["s"])), Err(later.clone()));
+    assert_eq!(
+        order(&mut world, erase_sessions(&["s"])),
+        Err(later.clone())
+    );
     for kind in kinds {
         assert_eq!(
             world.apply(access(kind, question.clone())),
@@ -175,15 +178,15 @@ fn session_and_entry_erasures_cover_their_scope() {
     let [asked, retried, harmless, elsewhere] =
         calls.map(|(session, text)| append(&mut world, &mut collector, call(session, text, "")));
     assert_eq!(
-        world.command(&[ALICE], Action::ErasePayloads(of_entry(&asked))),
+        world.command(&[ALICE], Action::ErasePayloads(erase_entry(&asked))),
         Err(Refusal::SecondOperatorNeeded)
     );
-    let by = order(&mut world, of_entry(&asked)).unwrap();
+    let by = order(&mut world, erase_entry(&asked)).unwrap();
     let repeated = append(&mut world, &mut collector, call("s", "secret", ""));
     let erased =
         [&asked, &retried, &repeated, &harmless, &elsewhere].map(|it| erased_by(&world, it));
     assert_eq!(erased, [Some(by), Some(by), Some(by), None, None]);
-    let by = order(&mut world, of_sessions(&["s"])).unwrap();
+    let by = order(&mut world, erase_sessions(&["s"])).unwrap();
     let later = append(&mut world, &mut collector, call("s", "later", ""));
     assert_eq!(
         [&harmless, &later, &elsewhere].map(|it| erased_by(&world, it)),
@@ -205,11 +208,11 @@ fn session_and_entry_erasures_cover_their_scope() {
 #[test]
 fn erasure_must_describe_its_target() {
     let (mut world, mut collector) = World::under(3);
-    let right = of_entry(&append(&mut world, &mut collector, call("s", "a", "")));
+    let right = erase_entry(&append(&mut world, &mut collector, call("s", "a", "")));
     append(&mut world, &mut collector, call("t", "b", ""));
     for malformed in [
-        of_sessions(&[]),
-        of_sessions(&["t", "s"]),
+        erase_sessions(&[]),
+        erase_sessions(&["t", "s"]),
         v1::ErasePayloads {
             ground: String::new(),
             ..right.clone()
@@ -240,7 +243,7 @@ fn erasure_must_describe_its_target() {
         );
     }
     for unknown in [
-        of_sessions(&["s", "typo"]),
+        erase_sessions(&["s", "typo"]),
         v1::ErasePayloads {
             entry_index: 1,
             ..right.clone()
@@ -288,8 +291,8 @@ fn any_hold_defers_any_kind_of_erasure() {
     let erasures = [
         erase("u-1"),
         erase("c-1"),
-        Action::ErasePayloads(of_sessions(&["below"])),
-        Action::ErasePayloads(of_entry(&payload)),
+        Action::ErasePayloads(erase_sessions(&["below"])),
+        Action::ErasePayloads(erase_entry(&payload)),
     ];
     let covering = [
         (Session, "below"),
@@ -341,10 +344,10 @@ fn any_credential_hold_covers_older_sessions() {
         .command(&[RESPONDER], hold(TargetKind::Credential, TENANT, "token"))
         .unwrap();
     assert!(matches!(
-        order(&mut world, of_sessions(&["old"])),
+        order(&mut world, erase_sessions(&["old"])),
         Err(Refusal::ErasureDeferred { .. })
     ));
-    order(&mut world, of_sessions(&["new"])).unwrap();
+    order(&mut world, erase_sessions(&["new"])).unwrap();
 }
 
 #[test]
@@ -352,9 +355,9 @@ fn successor_keeps_and_extends_erasures() {
     let (mut world, mut collector) = World::under(3);
     let [before, after] =
         ["s", "t"].map(|session| append(&mut world, &mut collector, call(session, "a", "")));
-    let first = order(&mut world, of_sessions(&["s"])).unwrap();
+    let first = order(&mut world, erase_sessions(&["s"])).unwrap();
     crate::succession::change(&mut world, &mut collector);
-    let second = order(&mut world, of_entry(&after)).unwrap();
+    let second = order(&mut world, erase_entry(&after)).unwrap();
     assert_eq!(
         [erased_by(&world, &before), erased_by(&world, &after)],
         [Some(first), Some(second)]
@@ -390,7 +393,7 @@ fn failed_denied_command_ran_only_in_version_3() {
 #[test]
 fn marked_field_is_stripped_in_older_versions() {
     let command = v1::Command {
-        action: Some(Action::ErasePayloads(of_sessions(&["s"]))),
+        action: Some(Action::ErasePayloads(erase_sessions(&["s"]))),
     };
     let (mut earlier, mut current) = (command.clone(), command.clone());
     assert_eq!(

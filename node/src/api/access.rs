@@ -39,8 +39,7 @@ pub enum Caller {
 impl Caller {
     /// Converts the listener's connection info. Returns `None` for a TLS caller whose certificate
     /// has no SPIFFE id.
-    #[must_use]
-    pub fn of(connected: &tls::Caller) -> Option<Self> {
+    pub fn from_connection(connected: &tls::Caller) -> Option<Self> {
         match (connected.channel, &connected.identity) {
             (tls::Channel::Plaintext, _) => Some(Self::Loopback),
             (tls::Channel::Tls, Some(spiffe_id)) => {
@@ -68,7 +67,7 @@ pub enum TenantScope<'a> {
 
 impl<'a> TenantScope<'a> {
     /// Returns the scope of a request in which `*` names all tenants.
-    pub(crate) fn of(tenant: &'a str) -> Self {
+    pub(crate) fn from_name(tenant: &'a str) -> Self {
         match tenant {
             "*" => Self::Everything,
             _ => Self::Tenant(tenant),
@@ -142,9 +141,6 @@ fn format_roles(roles: &[Role]) -> String {
 }
 
 /// Checks that `caller` may call `rpc` about `scope`.
-///
-/// # Errors
-/// [`AccessError`] when it may not.
 pub fn check_role(
     state: &StateDb,
     caller: &Caller,

@@ -86,7 +86,6 @@ impl NodeContext {
     }
 
     /// Makes the service that other nodes call.
-    #[must_use]
     pub fn between_nodes(&self) -> PeerServer<PeerService> {
         PeerServer::new(PeerService::new(self.clone()))
             .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
@@ -123,7 +122,7 @@ fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     let caller = request
         .extensions()
         .get::<tls::Caller>()
-        .and_then(Caller::of);
+        .and_then(Caller::from_connection);
     let caller = caller.ok_or_else(|| {
         Status::unauthenticated(
             "the client certificate carries no SPIFFE id: it needs one with a path, and must not \

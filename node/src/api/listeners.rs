@@ -124,7 +124,7 @@ pub(crate) fn serve_public(
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
 
-    let partial_messages = PartialMessageLimiter::of(UNFINISHED_BYTES_MAX);
+    let partial_messages = PartialMessageLimiter::new(UNFINISHED_BYTES_MAX);
     let limits = middleware::from_fn(move |request, next| {
         enforce_deadline(
             RESPONSE_TIMEOUT,
@@ -204,9 +204,6 @@ async fn report_health(health: tonic_health::server::HealthReporter, api: NodeCo
 }
 
 /// Serves the peer API.
-///
-/// # Errors
-/// As [`serve_clients`].
 pub fn serve_peers(
     socket: TcpListener,
     security: Security,
@@ -240,9 +237,6 @@ pub fn serve_peers(
 }
 
 /// Responds `UNAVAILABLE` to peers while this node waits for its log key.
-///
-/// # Errors
-/// As [`serve_clients`].
 pub fn serve_waiting(
     socket: TcpListener,
     security: Security,
@@ -268,9 +262,6 @@ pub fn serve_waiting(
 }
 
 /// Serves tiles, metrics and liveness.
-///
-/// # Errors
-/// As [`serve_clients`].
 pub fn serve_tiles(
     socket: TcpListener,
     security: Security,

@@ -5,9 +5,9 @@ use proofline_ledger::{EntryIndex, TreeSize};
 /// How far this node has verified the state commitments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConfirmedCommitment {
-    /// [`crate::raft::replica::Progress::taken`] of the verified state: this value is stale once another snapshot is
+    /// [`crate::raft::replica::Progress::restored_size`] of the verified state: this value is stale once another snapshot is
     /// installed.
-    pub taken: TreeSize,
+    pub restored_size: TreeSize,
     /// The newest verified commitment; all before it are verified too.
     pub through: Option<EntryIndex>,
     /// Entries that it covers.
@@ -17,14 +17,13 @@ pub struct ConfirmedCommitment {
 impl ConfirmedCommitment {
     /// Nothing is verified.
     pub const NOTHING: Self = Self {
-        taken: TreeSize(u64::MAX),
+        restored_size: TreeSize(u64::MAX),
         through: None,
         size: TreeSize(0),
     };
 
-    /// Returns whether commitment `index` was verified in the state that `taken` identifies.
-    #[must_use]
-    pub fn covers(&self, taken: TreeSize, index: EntryIndex) -> bool {
-        self.taken == taken && self.through >= Some(index)
+    /// Returns whether commitment `index` was verified in the state that `restored_size` identifies.
+    pub fn covers(&self, restored_size: TreeSize, index: EntryIndex) -> bool {
+        self.restored_size == restored_size && self.through >= Some(index)
     }
 }

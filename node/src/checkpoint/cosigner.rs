@@ -61,7 +61,6 @@ pub enum CosignError {
         /// The requested size.
         size: TreeSize,
     },
-    /// The tree covers a state commitment that this node has not verified.
     #[error(
         "size {size} covers state commitment {commitment}, which this node has not checked yet"
     )]
@@ -74,7 +73,6 @@ pub enum CosignError {
     /// The tree is of an earlier log.
     #[error("log {0} has ended here")]
     Ended(u32),
-    /// This node computed another root.
     #[error("at size {size} this node has root {computed:?}, not {asked:?}")]
     OtherRoot {
         /// Size in question.
@@ -170,9 +168,6 @@ impl RefusalLogLimiter {
 
 impl CosignerHandle {
     /// Cosigns a tree head.
-    ///
-    /// # Errors
-    /// [`CosignError`].
     pub async fn cosign(&self, tree: SignedTree) -> Result<Cosignature, CosignError> {
         let result = self.request_cosignature(tree).await;
         if let Err(why) = &result
@@ -202,7 +197,6 @@ impl CosignerHandle {
     }
 
     /// Returns how many entries of this log the node has neither applied itself nor checked.
-    #[must_use]
     pub fn unchecked_entries(&self) -> u64 {
         let progress = *self.progress.borrow();
         let (first, signed) = (progress.tree_size.start(), *self.signed.borrow());
@@ -214,7 +208,9 @@ impl CosignerHandle {
         let deferred = deferred.map_or(first..first, |it| it.checked.size..it.until.size);
         let newer = match verified {
             Ok(_) => first..first,
-            Err((checked, _)) => checked.max(deferred.end)..progress.taken.min(progress.tree_size),
+            Err((checked, _)) => {
+                checked.max(deferred.end)..progress.restored_size.min(progress.tree_size)
+            }
         };
         [deferred, newer]
             .iter()
@@ -243,7 +239,7 @@ impl CosignerHandle {
             return Err(CosignError::Behind { applied, size });
         }
 
-        let taken = self.progress.borrow().taken;
+        let restored_size = self.progress.borrow().restored_size;
         // Wait only briefly, because the leader waits for every voter. The response reports the
         // outcome.
         let signed = self.signed.borrow().to_owned();
@@ -260,7 +256,7 @@ impl CosignerHandle {
         };
         let confirmed = self
             .confirmed
-            .wait_for(|known| known.covers(taken, commitment));
+            .wait_for(|known| known.covers(restored_size, commitment));
         match tokio::time::timeout_at(until, confirmed).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(CosignError::Unconfirmed { size, commitment }),
@@ -299,7 +295,7 @@ impl Cosigner {
             signed,
             failures,
         } = self;
-        let (found, authentic) = watch::channel(SnapshotAuthenticity::of(signed.newest()));
+        let (found, authentic) = watch::channel(SnapshotAuthenticity::from_signed(signed.newest()));
         let (signed_now, signed_before) = watch::channel(signed.newest());
         let authenticator = SnapshotAuthenticator {
             quorum: quorum.clone(),
@@ -419,6 +415,11 @@ impl CosignWorker {
             self.signed_now.send_replace(tree);
         }
 
+        assert!(
+            self.signed.newest() == tree,
+            "a tree is recorded before it is signed"
+        );
+
         let origin = state
             .successor()
             .map_or(self.quorum.genesis.origin.as_str(), |successor| {
@@ -463,7 +464,7 @@ fn check_commitment(
     let Some(commitment) = newest_commitment(state, size)?.map(|newest| newest.index) else {
         return Ok(());
     };
-    if confirmed.covers(progress.taken, commitment) {
+    if confirmed.covers(progress.restored_size, commitment) {
         Ok(())
     } else {
         Err(CosignError::Unconfirmed { size, commitment })

@@ -41,7 +41,7 @@ enum ContradictionKind {
 ///
 /// On return: the marker is durable. A crash before that loses it, as if the contradiction had not
 /// been found yet.
-fn note(root: &Path, failure: &Failure) -> io::Result<()> {
+fn write_marker(root: &Path, failure: &Failure) -> io::Result<()> {
     let (what, reason, checkpoints) = match failure {
         Failure::OtherMap { reason } => (ContradictionKind::Map, reason, &[][..]),
         Failure::OtherState { reason } => (ContradictionKind::State, reason, &[][..]),
@@ -69,7 +69,7 @@ fn note(root: &Path, failure: &Failure) -> io::Result<()> {
 
 /// Records why the process exits.
 pub(crate) async fn record(root: PathBuf, failure: Failure) {
-    let noted = tokio::task::spawn_blocking(move || note(&root, &failure)).await;
+    let noted = tokio::task::spawn_blocking(move || write_marker(&root, &failure)).await;
     if let Err(error) = noted.unwrap_or_else(|ended| Err(io::Error::other(ended))) {
         tracing::error!(%error, "cannot record why this node stops: do not start it again, and replace it");
     }
@@ -142,7 +142,7 @@ mod tests {
                 checkpoints: vec!["shown\n".to_owned(), "own\n".to_owned()],
             },
         ] {
-            note(root.path(), &failure).unwrap();
+            write_marker(root.path(), &failure).unwrap();
             assert_eq!(check(root.path()).unwrap_err(), failure);
             assert_eq!(
                 check(root.path()).unwrap_err(),
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn only_divergence_is_recorded_damage_is_caught() {
         let root = tempfile::tempdir().unwrap();
-        note(
+        write_marker(
             root.path(),
             &Failure::DiskFailed {
                 action: "writing",

@@ -292,7 +292,7 @@ fn published_by_many(
         };
         let keys: Vec<VerifierKey> = nodes.iter().map(key).collect::<Option<_>>()?;
         let majority = Threshold::Of(keys.len() / 2 + 1);
-        Policy::of_cluster(log, keys, majority).ok()
+        Policy::for_cluster(log, keys, majority).ok()
     };
 
     let Some(verified) = policy().and_then(|policy| policy.verify_checkpoint(&note).ok()) else {

@@ -47,9 +47,9 @@ mod tests {
         }
         // A checkpoint that is put back, because it still cannot be compared, does not evict one
         // that arrived meanwhile.
-        let taken = ahead.take();
+        let restored_size = ahead.take();
         assert_eq!(
-            taken,
+            restored_size,
             [(2, b"60".to_vec()), (2, b"90".to_vec()), (3, b"8".to_vec())]
         );
         ahead.keep(2, TreeSize(100), b"100".to_vec());

@@ -151,7 +151,7 @@ impl Publisher {
             size,
             root: LogTree::new(&*state, size).root()?,
         };
-        let key = self.log_keys.of(&state).ok_or(PublishError::NoKey)?;
+        let key = self.log_keys.for_state(&state).ok_or(PublishError::NoKey)?;
         let note = self
             .cosigned_note(listing_origin(&state)?, &key, tree, &nodes, history)
             .await
@@ -211,7 +211,7 @@ impl Publisher {
             SignatureType::Ed25519,
             key.verifying_key().as_bytes(),
         )?;
-        let mut signatures = vec![NoteSignature::of_log(
+        let mut signatures = vec![NoteSignature::by_log(
             &log_key,
             &key.sign(text.as_bytes()).to_bytes(),
         )];
@@ -319,7 +319,7 @@ impl Publisher {
             VerifierKey::new(name, SignatureType::CosignatureV1, &node.public_key)
         });
         let key = key.map_err(|error| error.to_string())?;
-        Ok(NoteSignature::of_cosigner(
+        Ok(NoteSignature::by_cosigner(
             &key,
             cosignature.unix_s,
             &cosignature.signature,

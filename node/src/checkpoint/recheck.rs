@@ -31,7 +31,6 @@ pub enum RecheckError {
     /// A containment change names an invalid cause.
     #[error("entry {0} changes what is contained, and what it names as the cause does not")]
     Groundless(u64),
-    /// An entry is missing.
     #[error("entry {0} is missing")]
     Missing(u64),
     /// An entry cannot be read.
@@ -42,7 +41,6 @@ pub enum RecheckError {
         /// What is wrong.
         source: EntryError,
     },
-    /// An entry is not in the tree at its index.
     #[error("entry {index} is not in the tree: {source}")]
     NotIncluded {
         /// The entry.
@@ -67,7 +65,6 @@ pub enum RecheckError {
         /// What is wrong.
         source: SignedError,
     },
-    /// The key is not the one registered for the collector at that point.
     #[error("entry {index}: the key is not the one registered for collector {collector:?}")]
     OtherKey {
         /// The entry.
@@ -75,7 +72,6 @@ pub enum RecheckError {
         /// In whose name.
         collector: String,
     },
-    /// The key is not the one registered for the node at that point.
     #[error("entry {index}: the key is not the one registered for node {node_id}")]
     OtherNode {
         /// The entry.

@@ -53,14 +53,14 @@ pub(crate) struct SnapshotAuthenticity {
 /// Identifies an installed snapshot and the number of entries accepted from it unverified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct UnverifiedSnapshot {
-    pub(super) taken: TreeSize,
+    pub(super) restored_size: TreeSize,
     installed: u64,
 }
 
 impl UnverifiedSnapshot {
     pub(crate) fn in_state(at: &Progress) -> Self {
         Self {
-            taken: at.taken,
+            restored_size: at.restored_size,
             installed: at.installed,
         }
     }
@@ -68,7 +68,7 @@ impl UnverifiedSnapshot {
 
 impl SnapshotAuthenticity {
     /// Returns the initial status: only the tree that this node signed is verified.
-    pub(crate) fn of(signed: SignedTree) -> Self {
+    pub(crate) fn from_signed(signed: SignedTree) -> Self {
         Self {
             checked: signed,
             snapshot: None,
@@ -91,7 +91,7 @@ impl SnapshotAuthenticity {
         } else {
             signed
         };
-        if snapshot.taken <= checked.size {
+        if snapshot.restored_size <= checked.size {
             return Ok(checked);
         }
 
@@ -122,7 +122,7 @@ impl SnapshotAuthenticator {
         loop {
             let snapshot = UnverifiedSnapshot::in_state(&self.progress.borrow_and_update());
             // `u64::MAX` means that a snapshot is being installed.
-            if snapshot.taken != TreeSize(u64::MAX)
+            if snapshot.restored_size != TreeSize(u64::MAX)
                 && let Err(failure) = self.verify_snapshot(snapshot).await
             {
                 self.failures.report(failure);
@@ -155,11 +155,11 @@ impl SnapshotAuthenticator {
         let from = self.defer_history(signed, snapshot).await?;
         let mut walk = None;
         let mut logged_at = Instant::now();
-        while self.found.borrow().checked.size < snapshot.taken {
+        while self.found.borrow().checked.size < snapshot.restored_size {
             let state = self.state.view();
             let genesis = self.quorum.genesis.clone();
             let step = blocking(move || {
-                let target = tree(&state, snapshot.taken)?;
+                let target = tree(&state, snapshot.restored_size)?;
                 verify_slice(&state, walk.take(), genesis, from, target)
             })
             .await?;
@@ -183,7 +183,7 @@ impl SnapshotAuthenticator {
             }
 
             if logged_at.elapsed() >= LOG_INTERVAL {
-                tracing::info!(checked = %self.found.borrow().checked.size, snapshot = %snapshot.taken, "{ACTION}");
+                tracing::info!(checked = %self.found.borrow().checked.size, snapshot = %snapshot.restored_size, "{ACTION}");
                 logged_at = Instant::now();
             }
         }
@@ -198,13 +198,14 @@ impl SnapshotAuthenticator {
         signed: SignedTree,
         snapshot: UnverifiedSnapshot,
     ) -> Result<SignedTree, Failure> {
-        let first = signed.size.max(snapshot.taken.start());
-        if snapshot.taken.0.saturating_sub(first.0) < DEFERRED_MIN {
+        let first = signed.size.max(snapshot.restored_size.start());
+        if snapshot.restored_size.0.saturating_sub(first.0) < DEFERRED_MIN {
             return Ok(signed);
         }
 
         let (state, quorum) = (self.state.view(), self.quorum.clone());
-        let found = blocking(move || deferred(&state, &quorum, signed, snapshot.taken)).await?;
+        let found =
+            blocking(move || deferred(&state, &quorum, signed, snapshot.restored_size)).await?;
         if self.is_superseded(snapshot) {
             return Ok(signed);
         }
@@ -230,19 +231,19 @@ fn deferred(
     state: &StateDb,
     quorum: &Quorum,
     signed: SignedTree,
-    taken: TreeSize,
+    restored_size: TreeSize,
 ) -> Result<Option<UncheckedHistory>, StoreFault> {
     let Some(cosigned) = quorum.checkpoint(state)? else {
         return Ok(None);
     };
-    if cosigned.size.log() != taken.log() {
+    if cosigned.size.log() != restored_size.log() {
         return Ok(None);
     }
 
     // The node may have applied a later checkpoint since, which covers the whole snapshot.
-    let until = tree(state, cosigned.size.min(taken))?;
+    let until = tree(state, cosigned.size.min(restored_size))?;
     let earlier = quorum.history.unchecked();
-    let earlier = earlier.filter(|earlier| earlier.until.size.log() == taken.log());
+    let earlier = earlier.filter(|earlier| earlier.until.size.log() == restored_size.log());
     let known = [
         Some((until, cosigned)),
         Some((signed, until)),
@@ -259,7 +260,7 @@ fn deferred(
         }
     }
 
-    let skipped = until.size.0 - signed.size.max(taken.start()).0;
+    let skipped = until.size.0 - signed.size.max(restored_size.start()).0;
     Ok((skipped >= DEFERRED_MIN).then_some(UncheckedHistory {
         checked: earlier.map_or(signed, |earlier| earlier.checked),
         until,

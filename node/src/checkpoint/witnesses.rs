@@ -93,10 +93,7 @@ pub struct Witness {
 
 impl Witness {
     /// Checks what the configuration says.
-    ///
-    /// # Errors
-    /// [`WitnessError`].
-    pub fn of(
+    pub fn from_entries(
         entries: &[WitnessEntry],
         plaintext: PlaintextPolicy,
     ) -> Result<Vec<Self>, WitnessError> {
@@ -527,7 +524,7 @@ mod tests {
             SignatureType::Ed25519,
             key.verifying_key().as_bytes(),
         );
-        let signature = NoteSignature::of_log(&log.unwrap(), &key.sign(TEXT.as_bytes()).to_bytes());
+        let signature = NoteSignature::by_log(&log.unwrap(), &key.sign(TEXT.as_bytes()).to_bytes());
         SignedNote::new(TEXT.to_owned(), vec![signature]).unwrap()
     }
 
@@ -536,7 +533,7 @@ mod tests {
         let signature = key
             .sign(&cosignature_signed_bytes(1_700_000_000, text))
             .to_bytes();
-        let of = NoteSignature::of_cosigner(&public, 1_700_000_000, &signature);
+        let of = NoteSignature::by_cosigner(&public, 1_700_000_000, &signature);
         let alone = SignedNote::new(text.to_owned(), vec![of]).unwrap().encode();
         alone.strip_prefix(&format!("{text}\n")).unwrap().to_owned()
     }
@@ -613,7 +610,7 @@ mod tests {
             key: keys(seed).1.to_string(),
             url: url.to_owned(),
         };
-        let of = |entries: &[WitnessEntry], plaintext| Witness::of(entries, plaintext);
+        let of = |entries: &[WitnessEntry], plaintext| Witness::from_entries(entries, plaintext);
         let one = of(
             &[entry(1, "https://witness.example/logs/")],
             PlaintextPolicy::Refused,

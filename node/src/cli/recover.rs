@@ -93,7 +93,7 @@ pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, 
         .map(|reader| backup::restore(reader, config, options.restore.payload_keys.as_deref()))
         .transpose()?;
 
-    let mut survivor = Survivor::of(config).await?;
+    let mut survivor = Survivor::from_config(config).await?;
     check_newest(&survivor, config, options).await?;
     let whole = survivor.rebuild(u64::MAX).await?;
     let known = KnownCheckpoints::gather(
@@ -222,7 +222,7 @@ fn order(
     reason: &str,
     loss: &v1::Loss,
 ) -> io::Result<v1::SignedCommand> {
-    let log_public_key = LogKeyFiles::of(&config.data_dir)
+    let log_public_key = LogKeyFiles::in_directory(&config.data_dir)
         .generate()?
         .verifying_key()
         .to_bytes()
@@ -286,12 +286,12 @@ pub async fn begin(config: &Config, plan: &Path) -> Result<String, NodeError> {
         .ok_or_else(|| unreadable(ORDER))?;
 
     // An earlier call may have installed the successor already.
-    let mut survivor = Survivor::of(config).await?;
+    let mut survivor = Survivor::from_config(config).await?;
     if survivor.origin()? == end.successor_origin {
         return Ok(report::begun(&end.successor_origin, &loss, plan));
     }
 
-    let Some(key) = LogKeyFiles::of(&config.data_dir).read(&end.log_public_key) else {
+    let Some(key) = LogKeyFiles::in_directory(&config.data_dir).read(&end.log_public_key) else {
         return refuse(
             "this plan was made with another data directory, which has the key of the new log",
         );
@@ -329,7 +329,7 @@ pub async fn begin(config: &Config, plan: &Path) -> Result<String, NodeError> {
         .ok_or_else(|| unreadable(ORDER))?;
 
     if matches!(config.log_key, LogKey::Ended) {
-        LogKeyFiles::of(&config.data_dir).note_first_ended()?;
+        LogKeyFiles::in_directory(&config.data_dir).mark_first_ended()?;
     }
     let kept = survivor.rebuild(notes.continued_to).await?;
     pending_members::write(&config.data_dir, &members)?;

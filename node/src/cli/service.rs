@@ -22,7 +22,6 @@ const UNIT: &str = "proofline-node.service";
 ///
 /// Root runs the node as the owner of its data directory, so that the service can still write there
 /// later.
-#[must_use]
 pub fn start(source: &ConfigSource, data_dir: &Path) -> NodeError {
     let has_unit = ["/etc", "/usr/lib", "/lib"]
         .iter()

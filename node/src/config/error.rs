@@ -61,7 +61,6 @@ pub enum ConfigError {
     /// The issuer is no URL that receivers could look up.
     #[error("the issuer of outlets must be an https URL without a path or a query: {0:?}")]
     Issuer(String),
-    /// A duration is zero or too long.
     #[error("outlets.{0} is zero or too long")]
     OutletTime(&'static str),
     /// The commitment interval is out of range.

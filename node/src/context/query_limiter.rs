@@ -58,31 +58,27 @@ pub(crate) enum QueryLimitError {
 
 impl QueryLimiter {
     /// Creates the limiter for lineage queries.
-    #[must_use]
     pub fn lineage() -> Self {
-        Self::of(QUERIES_MAX, QUERIES_PER_READER_MAX)
+        Self::new(QUERIES_MAX, QUERIES_PER_READER_MAX)
     }
 
     /// Creates the limiter for sequential reads of the log.
-    #[must_use]
     pub fn reading() -> Self {
-        Self::of(READERS_MAX, READS_PER_READER_MAX)
+        Self::new(READERS_MAX, READS_PER_READER_MAX)
     }
 
     /// Creates the limiter for queries that wait for a commitment.
-    #[must_use]
     pub fn waiting() -> Self {
-        Self::of(WAITING_MAX, WAITING_PER_READER_MAX)
+        Self::new(WAITING_MAX, WAITING_PER_READER_MAX)
     }
 
     /// Creates the limiter for payload batches on their way to other nodes. Each of those counts as
     /// a reader.
-    #[must_use]
     pub fn replication() -> Self {
-        Self::of(REPLICATIONS_MAX, REPLICATIONS_PER_NODE_MAX)
+        Self::new(REPLICATIONS_MAX, REPLICATIONS_PER_NODE_MAX)
     }
 
-    fn of(limit: usize, limit_per_reader: usize) -> Self {
+    fn new(limit: usize, limit_per_reader: usize) -> Self {
         Self {
             limit,
             limit_per_reader,

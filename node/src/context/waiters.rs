@@ -14,7 +14,7 @@ const EXPECTED_FOR: Duration = Duration::from_secs(60);
 pub struct ApplyWaiters(Arc<Mutex<Option<Instant>>>);
 
 impl ApplyWaiters {
-    pub(crate) fn note(&self) {
+    pub(crate) fn register(&self) {
         *self.0.lock() = Some(Instant::now());
     }
 
@@ -33,7 +33,7 @@ mod tests {
     async fn waiters_are_expected_briefly_after_the_last() {
         let waiters = ApplyWaiters::default();
         assert!(!waiters.are_expected());
-        waiters.clone().note();
+        waiters.clone().register();
         tokio::time::advance(EXPECTED_FOR / 2).await;
         assert!(waiters.are_expected());
         tokio::time::advance(EXPECTED_FOR / 2).await;

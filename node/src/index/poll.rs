@@ -128,7 +128,6 @@ pub struct CommitmentChecker {
 
 impl CommitmentChecker {
     /// Creates the handle and the receiving end of its queue.
-    #[must_use]
     pub fn new(
         progress: watch::Receiver<Progress>,
     ) -> (Self, mpsc::Receiver<CommitmentCheckRequest>) {

@@ -59,7 +59,7 @@ pub(super) enum ConfirmOutcome {
 /// The key index of one state, and its verified commitments.
 pub(super) struct IndexWorker {
     state: Arc<StateDb>,
-    taken: TreeSize,
+    restored_size: TreeSize,
     keys: RecentKeys,
     index: KeyIndex,
     confirmed: Option<CommitmentAt>,
@@ -89,12 +89,16 @@ impl IndexWorker {
             if shutdown.is_cancelled() {
                 return Ok(None);
             }
-            Self::of(state, keys, progress).map(Some)
+            Self::new(state, keys, progress).map(Some)
         });
         blocking.await.map_err(|_| IndexerError::Interrupted)?
     }
 
-    fn of(state: Arc<StateDb>, keys: RecentKeys, progress: Progress) -> Result<Self, IndexerError> {
+    fn new(
+        state: Arc<StateDb>,
+        keys: RecentKeys,
+        progress: Progress,
+    ) -> Result<Self, IndexerError> {
         let index = KeyIndex::open(&*state)?;
         let confirmed = confirmed_commitment(&*state)?;
         // Rows that refer to it were written after it: as its map, or as an early flush towards the
@@ -102,7 +106,7 @@ impl IndexWorker {
         let written = confirmed.map(|commitment| commitment.index);
         Ok(Self {
             state,
-            taken: progress.taken,
+            restored_size: progress.restored_size,
             keys,
             drained: index.size(),
             index,
@@ -113,8 +117,8 @@ impl IndexWorker {
         })
     }
 
-    pub(super) fn taken(&self) -> TreeSize {
-        self.taken
+    pub(super) fn restored_size(&self) -> TreeSize {
+        self.restored_size
     }
 
     pub(super) fn log(&self) -> u32 {
@@ -130,7 +134,7 @@ impl IndexWorker {
             .confirmed
             .map_or(self.index.size().start(), |commitment| commitment.size);
         ConfirmedCommitment {
-            taken: self.taken,
+            restored_size: self.restored_size,
             through: self.confirmed.map(|commitment| commitment.index),
             size,
         }
@@ -254,6 +258,12 @@ impl IndexWorker {
                 self.write_held()?;
             }
         }
+
+        assert_eq!(
+            self.index.size(),
+            size,
+            "the index stops at the size that it is given"
+        );
         Ok(true)
     }
 

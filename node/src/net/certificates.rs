@@ -82,7 +82,6 @@ pub(crate) enum PutCertificateError {
 
 impl Certificates {
     /// Creates the store in the data directory, with the node's own credentials.
-    #[must_use]
     pub fn new(data_dir: &std::path::Path, own: Option<OwnCredentials>) -> Self {
         let directory = data_dir.join(DIRECTORY);
         Self(Arc::new(CertificatesInner {
@@ -171,7 +170,7 @@ impl Certificates {
         let end = |name, credentials: &Credentials| {
             Some((
                 name,
-                LeafCertificate::of(&credentials.chain())
+                LeafCertificate::from_chain(&credentials.chain())
                     .ok()?
                     .not_after
                     .cast_signed()
@@ -281,7 +280,7 @@ fn renew(
     credentials: &Credentials,
     shown_by: &[CertificateUsage],
 ) -> Result<(), String> {
-    let Ok(present) = LeafCertificate::of(&credentials.chain()) else {
+    let Ok(present) = LeafCertificate::from_chain(&credentials.chain()) else {
         return Ok(());
     };
 
@@ -303,7 +302,8 @@ pub(crate) async fn renew_from<F>(
 where
     F: Future<Output = Vec<Certificate>>,
 {
-    let present = LeafCertificate::of(&credentials.chain()).map_err(|error| error.to_string())?;
+    let present =
+        LeafCertificate::from_chain(&credentials.chain()).map_err(|error| error.to_string())?;
     let fetched = fetch(present.key).await;
 
     let newest = fetched
@@ -374,7 +374,7 @@ fn ending(own: &OwnCredentials, store: &CertificateStore, until_s: u64) -> Vec<E
         ),
     ];
     for (side, credentials, kind, root) in sides {
-        if let Ok(leaf) = LeafCertificate::of(&credentials.chain()) {
+        if let Ok(leaf) = LeafCertificate::from_chain(&credentials.chain()) {
             used.push((side, leaf.key));
             all.push(expiring(leaf.title(), kind, leaf.not_after));
         }
@@ -384,7 +384,7 @@ fn ending(own: &OwnCredentials, store: &CertificateStore, until_s: u64) -> Vec<E
         });
         let ends = roots
             .iter()
-            .filter_map(|root| LeafCertificate::of(std::slice::from_ref(root)).ok());
+            .filter_map(|root| LeafCertificate::from_chain(std::slice::from_ref(root)).ok());
         all.extend(ends.map(|leaf| expiring(root.to_owned(), "root", leaf.not_after)));
     }
 

@@ -116,7 +116,7 @@ impl HttpClient {
         timeout: Duration,
         connections: Connections,
     ) -> Result<Self, String> {
-        let mut tls = proofline_http::tls_config(Roots::of_file(trusted))
+        let mut tls = proofline_http::tls_config(Roots::from_file(trusted))
             .map_err(|error| error.to_string())?;
         tls.time_provider = Arc::new(TlsClock);
         tls.alpn_protocols.clear();

@@ -3,7 +3,7 @@
 use proofline_ledger::QueuedMessage;
 use proofline_proto::v1::{Event, ResolveApproval, SignedCommand, Verdict};
 use proofline_util::console::ConsoleLinks;
-use proofline_verifier::{escape, rfc3339_of_nanoseconds};
+use proofline_verifier::{escape, format_rfc3339};
 use serde::Serialize;
 
 use super::{
@@ -68,7 +68,7 @@ impl Answer {
         };
         let payload = WebhookEnvelope {
             r#type: "approval.answered".to_owned(),
-            timestamp: rfc3339_of_nanoseconds(message.committed.0),
+            timestamp: format_rfc3339(message.committed.0),
             data,
         };
         serde_json::to_string(&payload).map_err(|error| error.to_string())

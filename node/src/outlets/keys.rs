@@ -88,7 +88,7 @@ impl KeyDirectory<'_> {
         }
     }
 
-    pub(super) fn of_webhook(&self, id: &str) -> Result<WebhookKey, String> {
+    pub(super) fn webhook_key(&self, id: &str) -> Result<WebhookKey, String> {
         let name = format!("{id}.secret");
         if self.0.join(&name).exists() && !self.0.join(format!("{id}{KEY_SUFFIX}")).exists() {
             let text = self.read(&name)?;

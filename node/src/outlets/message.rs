@@ -98,7 +98,7 @@ impl HttpRequest {
             }
             Some(Kind::Webhook(hook)) => {
                 let key = keys
-                    .of_webhook(&hook.key_id)
+                    .webhook_key(&hook.key_id)
                     .map_err(ComposeError::Unable)?;
                 let body = match message.signal.kind() {
                     SignalKind::ApprovalWaits | SignalKind::Finding => {

@@ -5,7 +5,7 @@ use proofline_ledger::{QueuedMessage, limits::APPROVAL_WAITS_NS};
 use proofline_proto::v1::{ActionIntent, ActionVerb, Decision, Event, SignalKind, event::Body};
 use proofline_text::shell::quote;
 use proofline_util::console::ConsoleLinks;
-use proofline_verifier::{built_in_description, escape, rfc3339_of_nanoseconds};
+use proofline_verifier::{built_in_description, escape, format_rfc3339};
 use serde::Serialize;
 
 use super::{
@@ -77,7 +77,7 @@ pub(super) fn payload(
     ));
     let payload = WebhookEnvelope {
         r#type: kind.to_owned(),
-        timestamp: rfc3339_of_nanoseconds(message.committed.0),
+        timestamp: format_rfc3339(message.committed.0),
         data,
     };
     serde_json::to_string(&payload).map_err(|error| error.to_string())
@@ -146,7 +146,7 @@ fn data<'a>(
         agent_id: &signal.agent_id,
         principal_issuer: &signal.principal_issuer,
         principal_subject: &signal.principal_subject,
-        happened: rfc3339_of_nanoseconds(event.observed_unix_ns),
+        happened: format_rfc3339(event.observed_unix_ns),
         action: action(event),
         outline: outline(event),
         other_resources: match intent(event) {
@@ -226,7 +226,7 @@ fn sentence(data: &NoticeData<'_>, kind: SignalKind) -> String {
 }
 
 fn to_the_second(unix_ns: u64) -> String {
-    let exact = rfc3339_of_nanoseconds(unix_ns);
+    let exact = format_rfc3339(unix_ns);
     exact
         .split_once('.')
         .map_or_else(|| exact.clone(), |(seconds, _)| format!("{seconds}Z"))

@@ -4,7 +4,7 @@
 use proofline_ledger::{QueuedMessage, passkey_tenant};
 use proofline_proto::v1::{SignedCommand, Verdict, command::Action};
 use proofline_util::console::ConsoleLinks;
-use proofline_verifier::rfc3339_of_nanoseconds;
+use proofline_verifier::format_rfc3339;
 use serde::Serialize;
 
 use super::{
@@ -42,7 +42,7 @@ pub(super) fn payload(
     };
     let payload = WebhookEnvelope {
         r#type: "passkey.signed".to_owned(),
-        timestamp: rfc3339_of_nanoseconds(message.committed.0),
+        timestamp: format_rfc3339(message.committed.0),
         data,
     };
     serde_json::to_string(&payload).map_err(|error| error.to_string())

@@ -32,7 +32,7 @@ pub(super) enum OutletProtocol {
 }
 
 impl OutletProtocol {
-    pub(super) fn of(outlet: &Outlet) -> Self {
+    pub(super) fn from_outlet(outlet: &Outlet) -> Self {
         match &outlet.kind {
             Some(Kind::SharedSignals(_)) => Self::SharedSignals,
             Some(Kind::Webhook(webhook)) if webhook.format() == WebhookFormat::Slack => Self::Slack,

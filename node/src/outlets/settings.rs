@@ -48,7 +48,6 @@ impl OutletSettings {
 
     /// Returns the id of each outlet that lacks something on this node, with the problem. Reads the
     /// files that sending would read.
-    #[must_use]
     pub fn problems(&self, outlets: &[Outlet]) -> Vec<(String, String)> {
         let roots = if outlets.is_empty() {
             None
@@ -77,7 +76,7 @@ impl OutletSettings {
             }
             Some(Kind::Webhook(webhook)) => {
                 match webhook.format() {
-                    WebhookFormat::Unspecified => drop(keys.of_webhook(&webhook.key_id)?),
+                    WebhookFormat::Unspecified => drop(keys.webhook_key(&webhook.key_id)?),
                     WebhookFormat::Slack => drop(keys.slack_url(webhook)?),
                 }
                 &webhook.endpoint

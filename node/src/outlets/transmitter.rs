@@ -19,7 +19,6 @@ struct TransmitterMetadata {
 }
 
 /// Returns the metadata as JSON, when this node is configured as an issuer.
-#[must_use]
 pub fn transmitter(settings: &OutletSettings) -> Option<String> {
     let issuer = settings.issuer.clone()?;
     let transmitter = TransmitterMetadata {

@@ -85,7 +85,7 @@ pub(super) fn payload(
 
     let payload = WebhookEnvelope {
         r#type: format!("containment.{kind}"),
-        timestamp: proofline_verifier::rfc3339_of_nanoseconds(message.committed.0),
+        timestamp: proofline_verifier::format_rfc3339(message.committed.0),
         data: ContainmentData {
             origin: links.origin,
             entry_index: message.entry.to_string(),

@@ -301,7 +301,7 @@ impl OutletWorker {
         message: &QueuedMessage,
         sent: &Result<HttpResponse, HttpError>,
     ) {
-        let protocol = OutletProtocol::of(&at.outlet);
+        let protocol = OutletProtocol::from_outlet(&at.outlet);
         let Some(tried) = self.attempts.get(&message.jti).cloned() else {
             return;
         };

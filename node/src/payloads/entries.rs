@@ -125,7 +125,6 @@ impl Vault {
     }
 
     /// Tells whether `backfill` has finished.
-    #[must_use]
     pub fn is_backfilled(&self) -> bool {
         self.is_backfilled.load(Ordering::Acquire)
     }
@@ -148,7 +147,7 @@ impl Vault {
         for (number, index, digest) in taken.iter().take_while(|(_, index, _)| index.0 < size.0) {
             if let Some(payload) = self
                 .entry_in_any_log(store, *index)?
-                .and_then(|entry| CommittedPayload::of(&entry, digest))
+                .and_then(|entry| CommittedPayload::from_entry(&entry, digest))
                 && let Some(row) =
                     self.row(PLACES, &location_key(&payload.tenant, *index, digest))?
             {

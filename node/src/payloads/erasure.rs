@@ -66,9 +66,6 @@ impl Vault {
     ///
     /// On return: no key from before these erasures is on disk, and the rows they encrypted are
     /// queued for deletion. After a crash the erasures are repeated.
-    ///
-    /// # Errors
-    /// [`VaultError`] when the disk fails.
     pub fn destroy_keys(&self, state: &impl Store, now_unix_ns: u64) -> Result<u64, VaultError> {
         let waiting = payloads::scope_erasures(state, self.through()?, SUBJECTS_PER_STEP)?;
         let Some((last, _)) = waiting.last() else {
@@ -89,13 +86,13 @@ impl Vault {
         let mut noted = WriteBatch::default();
         let mut destroyed = WriteBatch::default();
         for (_, erasure) in others {
-            self.note_linked_erasure(&mut noted, erasure)?;
+            self.record_linked_erasure(&mut noted, erasure)?;
         }
         for (id, erasure) in &subjects {
             let done = self.erased(id)?;
             let index = erasure.order.0.max(done.index);
             if done.index < index || done.destroyed_unix_ns == 0 {
-                self.note_erasure(&mut noted, id, index, erasure.scope.tenant())?;
+                self.record_erasure(&mut noted, id, index, erasure.scope.tenant())?;
                 let row = ErasedRow {
                     index,
                     destroyed_unix_ns: now_unix_ns,
@@ -117,7 +114,7 @@ impl Vault {
         Ok(waiting.len() as u64)
     }
 
-    fn note_erasure(
+    fn record_erasure(
         &self,
         batch: &mut WriteBatch,
         id: &[u8; 32],
@@ -148,9 +145,6 @@ impl Vault {
 
     /// Deletes a bounded number of rows of a subject whose keys were destroyed. Returns whether
     /// there was any work. Writer thread only.
-    ///
-    /// # Errors
-    /// [`VaultError`] when the disk fails.
     pub fn remove_erased(&self) -> Result<bool, VaultError> {
         let Some((key, row)) = self.rewrites(ErasureStage::DeleteRows, 1)?.pop() else {
             return Ok(false);
@@ -211,7 +205,7 @@ impl Vault {
             // A state rolled back by a crash does not have the entry yet.
             let Some(payload) = self
                 .entry(state, index)?
-                .and_then(|entry| CommittedPayload::of(&entry, &digest))
+                .and_then(|entry| CommittedPayload::from_entry(&entry, &digest))
             else {
                 continue;
             };
@@ -228,7 +222,7 @@ impl Vault {
         if !past.is_empty() {
             let mut batch = WriteBatch::default();
             let deleted = self.remove(&mut batch, tenant, &past)?;
-            self.note_expired(&mut batch, &deleted)?;
+            self.record_expired(&mut batch, &deleted)?;
             for (index, digest) in &past {
                 batch.delete_cf(
                     self.family(PLACES)?,
@@ -246,9 +240,6 @@ impl Vault {
     }
 
     /// Returns this node's progress on the latest erasure of a subject.
-    ///
-    /// # Errors
-    /// [`VaultError`] when the disk fails.
     pub fn destroyed(&self, subject: &Subject) -> Result<ErasureStatus, VaultError> {
         let id = subject_id(subject);
         let keys = self.keys.count(&id)?;

@@ -29,7 +29,7 @@ const PURGE_AFTER_DAYS: u64 = 5;
 
 impl Vault {
     /// Adds to a batch the record that refuses later uploads, and the deletion that is now due.
-    pub(super) fn note_linked_erasure(
+    pub(super) fn record_linked_erasure(
         &self,
         batch: &mut WriteBatch,
         erasure: &ScopeErasure,
@@ -95,9 +95,6 @@ impl Vault {
 
     /// Deletes a bounded number of rows of an erased owner, session or entry, and queues their
     /// files for [`Self::rewrite`]. Returns whether there was any work. Writer thread only.
-    ///
-    /// # Errors
-    /// [`VaultError`] when the disk fails.
     pub fn remove_linked(&self, now_unix_ns: u64) -> Result<bool, VaultError> {
         // Until then, links are missing.
         if !self.is_backfilled() {
@@ -177,7 +174,7 @@ impl Vault {
     }
 
     /// Adds the key ranges of expired rows to a batch.
-    pub(super) fn note_expired(
+    pub(super) fn record_expired(
         &self,
         batch: &mut WriteBatch,
         expired: &[DeletedRow],
@@ -209,7 +206,7 @@ impl Vault {
 
     /// Has the next purge rewrite all files. Releases up to 0.3.0 forgot expired rows that files
     /// still contained.
-    pub(super) fn note_all_expired(&self) -> Result<(), VaultError> {
+    pub(super) fn mark_all_expired(&self) -> Result<(), VaultError> {
         let everything = RewriteRow {
             from: vec![0],
             to: vec![u8::MAX; GENERATION_BYTES + 1],
@@ -281,9 +278,6 @@ impl Vault {
     }
 
     /// Returns this node's progress on the latest erasure of a scope.
-    ///
-    /// # Errors
-    /// [`VaultError`] when the disk fails.
     pub fn erasure_status(&self, scope: &ErasureScope) -> Result<ErasureStatus, VaultError> {
         if let ErasureScope::Subject(subject) = scope {
             return self.destroyed(subject);

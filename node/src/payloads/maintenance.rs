@@ -52,9 +52,6 @@ impl PayloadMaintenance {
     }
 
     /// Starts a sweep round, unless one is in progress.
-    ///
-    /// # Errors
-    /// [`VaultError`] when the state cannot be read.
     pub fn sweep(&mut self, state: &impl Store) -> Result<(), VaultError> {
         // After a loss, the entry that placed a hold may be missing.
         if !self.round.is_empty() || listing::is_unconfirmed(state)? {
@@ -78,7 +75,6 @@ impl PayloadMaintenance {
 
     /// Returns, per tenant, the number of expired payloads kept by holds, as of the last complete
     /// sweep.
-    #[must_use]
     pub fn held(&self) -> &BTreeMap<String, u64> {
         &self.held
     }

@@ -250,7 +250,7 @@ impl Vault {
             .map_err(|_| VaultError::Damaged { what: PLACES })?;
         let mut removal = WriteBatch::default();
         let deleted = self.remove(&mut removal, &payload.tenant, &[(payload.index, digest)])?;
-        self.note_expired(&mut removal, &deleted)?;
+        self.record_expired(&mut removal, &deleted)?;
         self.write(removal).map(|()| false)
     }
 

@@ -215,7 +215,8 @@ impl PayloadRepair {
         let entry = fetch_entry(&self.peers, node, place)
             .await
             .map_err(|_| RepairError::RetryLater)?;
-        let Some(payload) = entry.and_then(|entry| CommittedPayload::of(&entry, &place.digest))
+        let Some(payload) =
+            entry.and_then(|entry| CommittedPayload::from_entry(&entry, &place.digest))
         else {
             return Ok(None);
         };
@@ -296,7 +297,7 @@ fn need(
             RepairNeed::Entry(place)
         });
     };
-    let Some(payload) = CommittedPayload::of(&entry, &place.digest) else {
+    let Some(payload) = CommittedPayload::from_entry(&entry, &place.digest) else {
         return Ok(RepairNeed::Wait);
     };
     let is_missing = vault.locate(keys, &payload)?.is_none();

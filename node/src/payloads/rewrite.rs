@@ -29,9 +29,6 @@ impl Vault {
     /// Compacts the files that contain erased rows, once for all pending erasures, and those with
     /// expired rows when a purge is due. Call it from one thread other than the writer. Returns
     /// `false` if old files still exist, in which case the caller must retry.
-    ///
-    /// # Errors
-    /// [`VaultError`] when the disk fails.
     pub fn rewrite(&self) -> Result<bool, VaultError> {
         let subjects = self.rewrites(ErasureStage::RewriteFiles, usize::MAX)?;
         let linked = [
@@ -46,9 +43,9 @@ impl Vault {
 
         // Rewrite one row so that there is something to flush, which also rotates the write-ahead
         // log.
-        let mut again = WriteBatch::default();
-        again.put_cf(self.family(REWRITES)?, key, row.encode_to_vec());
-        self.write(again)?;
+        let mut flush_trigger = WriteBatch::default();
+        flush_trigger.put_cf(self.family(REWRITES)?, key, row.encode_to_vec());
+        self.write(flush_trigger)?;
 
         let subjects = subjects
             .iter()
@@ -129,7 +126,7 @@ impl Vault {
             .db
             .live_files()
             .map_err(|error| VaultError::database("listing the files of", error))?;
-        let sealed = live
+        let payload_files = live
             .into_iter()
             .filter(|file| file.column_family_name == PAYLOADS);
         let describe = |file: rocksdb::LiveFile| SstFile {
@@ -137,7 +134,7 @@ impl Vault {
             first: file.start_key.unwrap_or_default(),
             last: file.end_key.unwrap_or_default(),
         };
-        Ok(sealed.map(describe).collect())
+        Ok(payload_files.map(describe).collect())
     }
 
     fn files(&self, ending: &str) -> Result<BTreeSet<PathBuf>, VaultError> {
@@ -149,12 +146,12 @@ impl Vault {
         let paths = fs::read_dir(self.database())
             .map_err(failed)?
             .map(|entry| entry.map(|entry| entry.path()).map_err(failed));
-        let is_one = |path: &PathBuf| {
+        let has_extension = |path: &PathBuf| {
             path.extension()
                 .is_some_and(|extension| extension == ending)
         };
         paths
-            .filter(|path| path.as_ref().map_or(true, is_one))
+            .filter(|path| path.as_ref().map_or(true, has_extension))
             .collect()
     }
 }

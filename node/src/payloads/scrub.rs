@@ -173,7 +173,7 @@ impl Vault {
         let committed = |(_, index, digest): (u64, EntryIndex, Vec<u8>)| {
             Ok(self
                 .entry(state, index)?
-                .and_then(|entry| CommittedPayload::of(&entry, &digest)))
+                .and_then(|entry| CommittedPayload::from_entry(&entry, &digest)))
         };
         let payloads = page
             .into_iter()

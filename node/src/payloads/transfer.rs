@@ -85,7 +85,7 @@ pub(crate) async fn fetch_entry(
     location: &PayloadPlace,
 ) -> Result<Option<Vec<u8>>, Status> {
     let is_there = |entry: &Vec<u8>| {
-        CommittedPayload::of(entry, &location.digest)
+        CommittedPayload::from_entry(entry, &location.digest)
             .is_some_and(|payload| payload.index.0 == location.index)
     };
     match with_peer_timeout(peers.fetch_payload(node, location.clone())).await {

@@ -156,7 +156,6 @@ impl Vault {
     }
 
     /// Returns the id that distinguishes this store's sequence numbers from those of any other.
-    #[must_use]
     pub fn incarnation(&self) -> &[u8] {
         &self.incarnation
     }
@@ -170,16 +169,12 @@ impl Vault {
     }
 
     /// Returns the clock that limits how far retention counts.
-    #[must_use]
     pub fn retention_clock(&self) -> &RetentionClock {
         &self.retention_clock
     }
 
     /// Stores the retention clock, if it runs. Not synced: after a crash it is only a little
     /// behind.
-    ///
-    /// # Errors
-    /// [`VaultError`] when the disk fails.
     pub fn save_retention_clock(&self) -> Result<(), VaultError> {
         let Some(row) = self.retention_clock.read() else {
             return Ok(());
@@ -262,9 +257,6 @@ impl Vault {
     }
 
     /// Returns whether a payload and its key are stored here. Does not read the ciphertext.
-    ///
-    /// # Errors
-    /// [`VaultError`] when the disk fails.
     pub fn has(&self, payload: &CommittedPayload) -> Result<bool, VaultError> {
         Ok(self.locate(&mut KeyCache::default(), payload)?.is_some())
     }
@@ -307,15 +299,11 @@ impl Vault {
     }
 
     /// Returns the number of the newest payload.
-    #[must_use]
     pub fn last_number(&self) -> u64 {
         self.last_number.load(Ordering::Acquire)
     }
 
     /// Lists payloads in arrival order, after a sequence number.
-    ///
-    /// # Errors
-    /// [`VaultError`] when the disk fails.
     pub fn list_after(
         &self,
         after: u64,
@@ -336,9 +324,6 @@ impl Vault {
     }
 
     /// Returns statistics of a tenant's stored payloads.
-    ///
-    /// # Errors
-    /// [`VaultError`] when the disk fails.
     pub fn totals(&self, tenant: &str) -> Result<PayloadTotals, VaultError> {
         let TotalsRow { payloads, bytes } = self.totals_row(tenant)?;
         let first = tenant_prefix(tenant);

@@ -81,9 +81,6 @@ impl PayloadWriter {
     /// Applies all pending erasures, and takes ownership of the store.
     ///
     /// On return: no key remains of a subject that the state lists as erased.
-    ///
-    /// # Errors
-    /// [`VaultError`] when the disk fails.
     pub fn open(
         vault: Vault,
         state: StateStore,
@@ -102,7 +99,7 @@ impl PayloadWriter {
             listing::last_committed(&*state.view())?.0,
         ) {
             if vault.last_number() > 0 {
-                vault.note_all_expired()?;
+                vault.mark_all_expired()?;
             }
             vault.retention_clock().start_at(committed);
             vault.save_retention_clock()?;
@@ -309,7 +306,6 @@ impl Rewriter {
 
 impl Payloads {
     /// Returns the store, for reading.
-    #[must_use]
     pub fn vault(&self) -> &Arc<Vault> {
         &self.vault
     }
@@ -324,7 +320,6 @@ impl Payloads {
     }
 
     /// Returns this node's last sequence number, and its repair cursor for each other node.
-    #[must_use]
     pub fn progress(&self) -> v1::PayloadProgress {
         let reached = self.repair_cursors.load().to_vec();
         v1::PayloadProgress {
@@ -344,13 +339,11 @@ impl Payloads {
     }
 
     /// Acquires a permit for a client's request; `None` at the concurrency limit.
-    #[must_use]
     pub fn admit_client(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.clients).try_acquire_owned().ok()
     }
 
     /// Acquires a permit for another node's request.
-    #[must_use]
     pub fn admit_node(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.nodes).try_acquire_owned().ok()
     }
@@ -376,7 +369,6 @@ impl Payloads {
 
     /// Returns the number of a tenant's expired payloads kept by holds, as of the last complete
     /// sweep.
-    #[must_use]
     pub fn held(&self, tenant: &str) -> u64 {
         self.held.load().get(tenant).copied().unwrap_or(0)
     }
@@ -393,7 +385,7 @@ impl Payloads {
         let mut swept = (clock.now(), progress.borrow().last_committed.0);
         loop {
             let now = *progress.borrow_and_update();
-            let seen = (now.erasures, now.taken);
+            let seen = (now.erasures, now.restored_size);
             if known.replace(seen) != Some(seen)
                 && self.requests.send(WriterRequest::CatchUp).await.is_err()
             {
@@ -411,7 +403,7 @@ impl Payloads {
 
             tokio::select! {
                 () = shutdown.cancelled() => return,
-                changed = progress.wait_for(|now| (now.erasures, now.taken) != seen) => if changed.is_err() { return },
+                changed = progress.wait_for(|now| (now.erasures, now.restored_size) != seen) => if changed.is_err() { return },
                 () = tokio::time::sleep(POLL_INTERVAL) => (),
             }
         }

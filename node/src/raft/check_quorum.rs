@@ -17,7 +17,7 @@ use crate::raft::{
 
 /// Pauses the heartbeats whenever this node leads without a prompt majority, until shutdown.
 pub async fn step_down_without_quorum(raft: Raft<impl Machine>, shutdown: CancellationToken) {
-    let timeouts = RaftTimeouts::of(&raft);
+    let timeouts = RaftTimeouts::from_raft(&raft);
     let checking = async {
         let mut is_logged = false;
         loop {
@@ -52,7 +52,7 @@ pub async fn step_down_without_quorum(raft: Raft<impl Machine>, shutdown: Cancel
 
 /// Waits until this node does not lead, or a majority has answered it within a round trip.
 async fn follows_or_has_quorum(raft: &Raft<impl Machine>) {
-    let round_trip = RaftTimeouts::of(raft).round_trip();
+    let round_trip = RaftTimeouts::from_raft(raft).round_trip();
     let mut metrics = raft.metrics();
 
     loop {

@@ -58,7 +58,6 @@ impl Default for ClockStatus {
 
 impl ClockStatus {
     /// Returns a verdict dated now.
-    #[must_use]
     pub fn judged(verdict: ClockVerdict) -> Self {
         Self {
             verdict,
@@ -74,7 +73,6 @@ impl ClockStatus {
     }
 
     /// Returns the current verdict: a clock that was stepped since the measurement is not trusted.
-    #[must_use]
     pub fn now(&self) -> ClockVerdict {
         self.at(ClockInstant::now())
     }
@@ -103,19 +101,16 @@ pub struct WallClock(Arc<dyn Fn() -> UnixNanos + Send + Sync>);
 
 impl WallClock {
     /// Returns this machine's clock.
-    #[must_use]
     pub fn machine() -> Self {
-        Self::of(|| UnixNanos(unix_ns()))
+        Self::from_source(|| UnixNanos(unix_ns()))
     }
 
     /// Creates a clock from a function.
-    #[must_use]
-    pub fn of(source: impl Fn() -> UnixNanos + Send + Sync + 'static) -> Self {
+    pub fn from_source(source: impl Fn() -> UnixNanos + Send + Sync + 'static) -> Self {
         Self(Arc::new(source))
     }
 
     /// Returns the current time.
-    #[must_use]
     pub fn now(&self) -> UnixNanos {
         (self.0)()
     }

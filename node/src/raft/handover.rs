@@ -34,7 +34,7 @@ pub(crate) async fn hand_over(
 
     is_handing_over.send_replace(true);
     let transferring = transfer(raft, &mut leadership, candidates);
-    match timeout(RaftTimeouts::of(raft).handover(), transferring).await {
+    match timeout(RaftTimeouts::from_raft(raft).handover(), transferring).await {
         Ok(Some(successor)) => tracing::info!(successor, "handed over the leadership"),
         Ok(None) | Err(_) => {
             tracing::info!("no voter took over the leadership: the others will elect a leader")
@@ -63,7 +63,7 @@ async fn transfer(
             let successor = successor(&ready.await.ok()?, &candidates)?;
 
             raft.trigger().transfer_leader(successor).await.ok()?;
-            tokio::time::sleep(RaftTimeouts::of(raft).heartbeat()).await;
+            tokio::time::sleep(RaftTimeouts::from_raft(raft).heartbeat()).await;
             candidates.retain(|voter| *voter != successor);
         }
         std::future::pending().await

@@ -88,7 +88,6 @@ pub struct Submission {
 
 impl Submission {
     /// Creates a submission from an item and its parsed form.
-    #[must_use]
     pub fn new(item: Item, prepared: PreparedItem) -> Self {
         let events = match &item.item {
             Some(item::Item::Batch(batch)) => batch.events.len(),
@@ -178,7 +177,6 @@ pub struct InboxReceiver {
 }
 
 /// Creates an inbox.
-#[must_use]
 pub fn inbox() -> (Inbox, InboxReceiver) {
     let (batch_sender, batch_receiver) = mpsc::channel(BATCHES_MAX);
     let (command_sender, command_receiver) = mpsc::channel(COMMANDS_MAX);
@@ -245,7 +243,6 @@ impl Inbox {
     }
 
     /// Returns the number of queued submissions.
-    #[must_use]
     pub fn depth(&self) -> usize {
         (self.batches.max_capacity() - self.batches.capacity())
             + (self.commands.max_capacity() - self.commands.capacity())

@@ -76,7 +76,7 @@ fn judge(
         let holds_for = leader_timeout(raft).saturating_sub(silence);
         (Leadership::Other(leader), Leadership::NoLeader, holds_for)
     } else if seen.last_applied.is_some_and(|at| at.leader_id == own) {
-        let holds_for = RaftTimeouts::of(raft)
+        let holds_for = RaftTimeouts::from_raft(raft)
             .quorum()
             .saturating_sub(quorum_silence(seen));
         (Leadership::Here, Leadership::NoQuorum, holds_for)

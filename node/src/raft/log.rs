@@ -151,13 +151,11 @@ impl RaftLog {
     }
 
     /// Returns a reader.
-    #[must_use]
     pub fn reader(&self) -> RaftEntryReader {
         self.reader.clone()
     }
 
     /// Returns how far the log is known to be committed.
-    #[must_use]
     pub fn committed(&self) -> Option<LogId> {
         self.committed
     }
@@ -228,7 +226,6 @@ impl RaftEntryReader {
     }
 
     /// Returns how large the log is now.
-    #[must_use]
     pub fn extent(&self) -> LogExtent {
         self.bounds().extent
     }

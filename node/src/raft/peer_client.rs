@@ -65,7 +65,6 @@ pub struct Peers {
 
 impl Peers {
     /// Creates the client for the node `node_id`. Membership comes from `raft`.
-    #[must_use]
     pub fn new(node_id: u64, raft: Raft, transport: Transport) -> Self {
         Self {
             node_id,
@@ -77,23 +76,20 @@ impl Peers {
     }
 
     /// Calls the members at their configured addresses.
-    #[must_use]
     pub fn with_addresses(self, addresses: AddressBook) -> Self {
         Self { addresses, ..self }
     }
 
     /// Returns the id of this node.
-    #[must_use]
     pub fn node_id(&self) -> u64 {
         self.node_id
     }
 
     pub(crate) fn timeouts(&self) -> RaftTimeouts {
-        RaftTimeouts::of(&self.raft)
+        RaftTimeouts::from_raft(&self.raft)
     }
 
     /// Returns the ids of the voters, as this node knows the membership.
-    #[must_use]
     pub fn voters(&self) -> Vec<u64> {
         self.raft
             .metrics()
@@ -105,7 +101,6 @@ impl Peers {
     }
 
     /// Returns every member with its address, as this node knows the membership.
-    #[must_use]
     pub fn members(&self) -> BTreeMap<u64, Member> {
         self.raft
             .metrics()
@@ -135,9 +130,6 @@ impl Peers {
     }
 
     /// Forwards a collector's stream to the leader.
-    ///
-    /// # Errors
-    /// As [`Self::propose`].
     pub async fn propose_stream(
         &self,
         leader: u64,
@@ -423,7 +415,6 @@ impl Peers {
 
     /// Tells whether a caller's certificate names a node of this node's trust domain, or there are
     /// no certificates.
-    #[must_use]
     pub fn is_node_of_domain(&self, caller: &tls::Caller) -> bool {
         match (&self.transport, &caller.identity) {
             (Transport::Plaintext, _) => true,
@@ -435,7 +426,6 @@ impl Peers {
     }
 
     /// Returns the membership status of the node with this name.
-    #[must_use]
     pub fn membership_of(&self, name: &str) -> PeerMembership {
         let metrics = self.raft.metrics();
         let seen = metrics.borrow_watched();

@@ -22,7 +22,6 @@ pub struct Group {
 
 impl Group {
     /// Takes bytes that came from a peer or from the disk.
-    #[must_use]
     pub fn new(bytes: Bytes) -> Self {
         Self {
             bytes,
@@ -31,7 +30,6 @@ impl Group {
     }
 
     /// Takes bytes together with the parsed form that this process made from exactly them.
-    #[must_use]
     pub fn with_prepared(bytes: Bytes, prepared: Arc<PreparedGroup>) -> Self {
         Self {
             bytes,
@@ -40,20 +38,17 @@ impl Group {
     }
 
     /// Returns the exact bytes.
-    #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
     /// Returns whether the parsed form is there already.
-    #[must_use]
     pub fn is_prepared(&self) -> bool {
         self.prepared.load().get().is_some()
     }
 
     /// Returns the parsed form for the ledger `origin`, making it when it is not there yet. Costs
     /// one signature check per batch; never call it on an async thread.
-    #[must_use]
     pub fn prepared(&self, origin: &str) -> Arc<PreparedGroup> {
         let slot = self.prepared.load_full();
         let decode = || Arc::new(PreparedGroup::decode(&self.bytes, origin));

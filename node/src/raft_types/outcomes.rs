@@ -14,19 +14,16 @@ pub struct Outcomes {
 
 impl Outcomes {
     /// Takes the outcomes of one group.
-    #[must_use]
     pub fn new(outcomes: Vec<Outcome>) -> Self {
         Self { of_items: outcomes }
     }
 
     /// Returns the outcomes, in the order of the group's items.
-    #[must_use]
     pub fn as_slice(&self) -> &[Outcome] {
         &self.of_items
     }
 
     /// Returns the outcomes by value, so that the proposer need not clone them.
-    #[must_use]
     pub fn into_vec(self) -> Vec<Outcome> {
         self.of_items
     }

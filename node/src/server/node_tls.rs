@@ -42,7 +42,7 @@ impl NodeTls {
         superseded::losses(&transport, members).await
     }
 
-    pub(super) fn of(secured: &TransportSecurity) -> Result<Self, NodeError> {
+    pub(super) fn from_config(secured: &TransportSecurity) -> Result<Self, NodeError> {
         match secured {
             TransportSecurity::Loopback => Ok(Self {
                 transport: Transport::Plaintext,

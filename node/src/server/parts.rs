@@ -59,8 +59,7 @@ pub(super) fn publisher(context: &NodeContext, schedule: Schedule) -> Publisher 
 
 impl OutletDispatcher {
     /// Builds the dispatcher from the node's configuration and context.
-    #[must_use]
-    pub fn of(config: &Config, context: &NodeContext) -> Self {
+    pub fn new(config: &Config, context: &NodeContext) -> Self {
         Self {
             origin: Arc::clone(&context.origin),
             node_id: config.node_id,

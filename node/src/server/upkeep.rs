@@ -55,7 +55,7 @@ pub(super) fn start(
 
     tasks.spawn_graceful(
         "outlets",
-        OutletDispatcher::of(config, context).run(shutdown.clone()),
+        OutletDispatcher::new(config, context).run(shutdown.clone()),
     );
     tasks.spawn_graceful(
         "recent facts",

@@ -30,12 +30,12 @@ impl ArchiveReader {
     /// Fails with [`io::ErrorKind::NotFound`] if the log is not there.
     pub(crate) fn open(archive: &Path, log: u32) -> io::Result<Self> {
         match ArchiveAddress::parse(archive)? {
-            ArchiveAddress::Tiles(directory) => Self::of_tiles(&directory, log),
-            ArchiveAddress::Segments(address) => Self::of_segments(&address, log),
+            ArchiveAddress::Tiles(directory) => Self::from_tiles(&directory, log),
+            ArchiveAddress::Segments(address) => Self::from_segments(&address, log),
         }
     }
 
-    fn of_segments(address: &Address, log: u32) -> io::Result<Self> {
+    fn from_segments(address: &Address, log: u32) -> io::Result<Self> {
         let objects = address.open()?;
         let manifest = Manifests::read(&*objects)?.newest(&*objects)?;
         let stored = manifest.and_then(|manifest| manifest.logs.into_iter().nth(log as usize));
@@ -57,7 +57,7 @@ impl ArchiveReader {
         })
     }
 
-    fn of_tiles(archive: &Path, log: u32) -> io::Result<Self> {
+    fn from_tiles(archive: &Path, log: u32) -> io::Result<Self> {
         let directory = if log == 0 {
             archive.to_owned()
         } else {

@@ -181,31 +181,26 @@ impl DataDir {
     }
 
     /// Returns the directory itself.
-    #[must_use]
     pub fn root(&self) -> &Path {
         &self.root
     }
 
     /// Returns who owns the directory.
-    #[must_use]
     pub fn identity(&self) -> &NodeIdentity {
         &self.identity
     }
 
     /// Returns the directory of the Raft log.
-    #[must_use]
     pub fn raft_log(&self) -> PathBuf {
         self.root.join("journal")
     }
 
     /// Returns the high-water file of the Raft log.
-    #[must_use]
     pub fn high_water(&self) -> PathBuf {
         self.root.join("high-water")
     }
 
     /// Returns the directory of the replicated state and its snapshots.
-    #[must_use]
     pub fn state(&self) -> PathBuf {
         self.root.join("state")
     }
@@ -213,13 +208,11 @@ impl DataDir {
 
 impl DataDir {
     /// Returns the directory of ended logs. It exists once a log has ended.
-    #[must_use]
     pub fn logs(&self) -> PathBuf {
         self.root.join("logs")
     }
 
     /// Returns the directory of payloads and their keys.
-    #[must_use]
     pub fn payloads(&self) -> PathBuf {
         self.root.join("payloads")
     }

@@ -126,7 +126,6 @@ impl DirectoryIds {
     }
 
     /// Returns the id of this node's own directory.
-    #[must_use]
     pub fn own(&self) -> &str {
         &self.0.own
     }
@@ -218,7 +217,6 @@ impl DirectoryIds {
     }
 
     /// Returns whether a request with this metadata is addressed to this node's directory.
-    #[must_use]
     pub fn match_request(&self, metadata: &MetadataMap) -> DirectoryMatch {
         let Some(named) = metadata.get(NAMED) else {
             return DirectoryMatch::This;

@@ -37,7 +37,7 @@ impl LogKeys {
     pub(crate) fn new(first: Option<SigningKey>, data_dir: &Path) -> Self {
         Self {
             first: first.map(Arc::new),
-            files: LogKeyFiles::of(data_dir),
+            files: LogKeyFiles::in_directory(data_dir),
             used_last: Arc::default(),
         }
     }
@@ -47,7 +47,7 @@ impl LogKeys {
     }
 
     /// Returns the key of the log that a state belongs to.
-    pub(crate) fn of(&self, state: &StateDb) -> Option<Arc<SigningKey>> {
+    pub(crate) fn for_state(&self, state: &StateDb) -> Option<Arc<SigningKey>> {
         let Some(log) = state.successor() else {
             return self.first.clone();
         };
@@ -66,7 +66,7 @@ impl LogKeys {
 pub(crate) struct LogKeyFiles(PathBuf);
 
 impl LogKeyFiles {
-    pub(crate) fn of(data_dir: &Path) -> Self {
+    pub(crate) fn in_directory(data_dir: &Path) -> Self {
         Self(data_dir.join("log-keys"))
     }
 
@@ -96,7 +96,7 @@ impl LogKeyFiles {
         self.0.join(FIRST_ENDED).exists()
     }
 
-    pub(crate) fn note_first_ended(&self) -> io::Result<()> {
+    pub(crate) fn mark_first_ended(&self) -> io::Result<()> {
         if self.has_first_ended() {
             return Ok(());
         }
@@ -138,7 +138,7 @@ pub(crate) fn signed_alone(
         key.verifying_key().as_bytes(),
     )
     .ok()?;
-    let signature = NoteSignature::of_log(&public, &key.sign(text.as_bytes()).to_bytes());
+    let signature = NoteSignature::by_log(&public, &key.sign(text.as_bytes()).to_bytes());
     SignedNote::new(text, vec![signature]).ok()
 }
 

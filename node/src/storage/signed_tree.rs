@@ -65,7 +65,7 @@ struct SignedTreeRecord {
 }
 
 impl SignedTreeRecord {
-    fn of(tree: SignedTree) -> Self {
+    fn from_tree(tree: SignedTree) -> Self {
         let root = hex::encode(tree.root.0);
         Self {
             check: check(tree.size.0, &root),
@@ -136,7 +136,6 @@ impl SignedTreeFile {
     }
 
     /// Returns what was signed last.
-    #[must_use]
     pub fn newest(&self) -> SignedTree {
         self.newest
     }
@@ -153,7 +152,7 @@ impl SignedTreeFile {
             path: self.path.clone(),
             source,
         };
-        let mut bytes = serde_json::to_vec(&SignedTreeRecord::of(tree))
+        let mut bytes = serde_json::to_vec(&SignedTreeRecord::from_tree(tree))
             .map_err(|error| failed(error.into()))?;
         bytes.resize(SECTOR_BYTES, b' ');
 
@@ -217,7 +216,7 @@ mod tests {
         };
         fs::write(
             &path,
-            serde_json::to_vec(&SignedTreeRecord::of(tree(7))).unwrap(),
+            serde_json::to_vec(&SignedTreeRecord::from_tree(tree(7))).unwrap(),
         )
         .unwrap();
 

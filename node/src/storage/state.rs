@@ -129,14 +129,12 @@ impl StateStore {
     }
 
     /// Returns whether `dir` holds a state that was opened before.
-    #[must_use]
     pub fn exists(dir: &DataDir) -> bool {
         pointer::exists(&dir.state())
     }
 
     /// Returns a handle to the live state. It sees later applies until a snapshot replaces the
     /// state.
-    #[must_use]
     pub fn view(&self) -> Arc<StateDb> {
         self.current.load_full()
     }
@@ -146,7 +144,6 @@ impl StateStore {
     }
 
     /// Returns the files of a snapshot that arrived before its transfer broke off.
-    #[must_use]
     pub fn arrivals(&self) -> &ReceivedFiles {
         &self.arrivals
     }
@@ -158,7 +155,6 @@ impl StateStore {
     }
 
     /// Returns the earlier logs that this node keeps.
-    #[must_use]
     pub fn ended(&self) -> &EndedLogs {
         &self.ended
     }
@@ -171,14 +167,12 @@ impl StateStore {
     }
 
     /// Returns the newest snapshot.
-    #[must_use]
     pub fn snapshot(&self) -> Option<Arc<StoredSnapshot>> {
         self.snapshot.load_full()
     }
 
     /// Leases the newest snapshot for sending to another node. It counts as in transfer until its
     /// files are dropped.
-    #[must_use]
     pub fn lease_snapshot(&self) -> Option<StoredSnapshot> {
         let stored = self.snapshot()?;
         let end = stored.meta.last_log_id.map_or(0, |last| last.index);
@@ -189,13 +183,11 @@ impl StateStore {
     }
 
     /// Returns the last Raft index of the oldest snapshot in transfer.
-    #[must_use]
     pub fn oldest_leased(&self) -> Option<u64> {
         self.lending.oldest()
     }
 
     /// Subscribes to the first corruption that any reader of the state finds, in this process.
-    #[must_use]
     pub fn damage(&self) -> watch::Receiver<Option<String>> {
         self.caches.damage.subscribe()
     }

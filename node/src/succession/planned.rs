@@ -165,7 +165,7 @@ pub(crate) async fn maintain_ended_logs(context: NodeContext) {
                 context
                     .log_keys
                     .files
-                    .note_first_ended()
+                    .mark_first_ended()
                     .map_err(|error| error.to_string()),
             );
 

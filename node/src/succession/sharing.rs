@@ -45,6 +45,13 @@ const SEEN: &str = "shared-logs";
 /// In the data directory: the [`PassedChecks`], so that a restart neither repeats nor postpones them.
 const CHECKED: &str = "shared-logs-checked";
 
+/// Whether this node must have an ended log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    Required,
+    Optional,
+}
+
 impl NodeContext {
     /// Returns whether anything but this node's shared directory has a log.
     fn is_kept_elsewhere(&self, log: u32) -> bool {
@@ -120,7 +127,7 @@ impl LogMover {
     }
 
     /// Attaches a log, and returns its problem. It `is_needed` if nothing else has it.
-    fn attach(&self, end: &v1::Predecessor, is_needed: bool) -> Option<String> {
+    fn attach(&self, end: &v1::Predecessor, need: Need) -> Option<String> {
         let (log, path) = (logs::log_of(end.size), self.shared.0.display());
         if let Err(error) = self.ended.shared().attach(&self.shared, end) {
             return Some(format!(
@@ -148,7 +155,8 @@ impl LogMover {
             }
         };
 
-        let is_lost = is_needed && !may_be_intact && self.ended.shared().copy_of(log).is_none();
+        let is_lost =
+            need == Need::Required && !may_be_intact && self.ended.shared().copy_of(log).is_none();
         let remedy = is_lost.then(|| {
             format!(
                 "{path} has no intact copy of log {log}: run `proofline-node recover shared-log \
@@ -169,7 +177,14 @@ impl LogMover {
         } else {
             attached.close_unused();
             for (end, is_needed) in due {
-                let problem = self.attach(end, *is_needed);
+                let problem = self.attach(
+                    end,
+                    if *is_needed {
+                        Need::Required
+                    } else {
+                        Need::Optional
+                    },
+                );
                 attached.set_probing(true);
 
                 let (log, mut found) = (logs::log_of(end.size), self.status.lock());
@@ -191,7 +206,7 @@ impl LogMover {
         };
         let step = || self.status.lock().working_since = Some(Instant::now());
         let shared_copy = || {
-            self.attach(end, false);
+            self.attach(end, Need::Optional);
             self.ended.shared().copy_of(log)
         };
 

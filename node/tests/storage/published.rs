@@ -34,7 +34,7 @@ fn note(root: LogHash) -> Vec<u8> {
         key.verifying_key().as_bytes(),
     )
     .unwrap();
-    let line = NoteSignature::of_log(&log, &key.sign(text.as_bytes()).to_bytes());
+    let line = NoteSignature::by_log(&log, &key.sign(text.as_bytes()).to_bytes());
     SignedNote::new(text, vec![line])
         .unwrap()
         .encode()
@@ -60,7 +60,7 @@ fn replicate(writer: &StateWriter, progress: &watch::Sender<Progress>, at: u64, 
         tree_size: TreeSize(0),
         last_committed: UnixNanos(0),
         installed: 0,
-        taken: TreeSize(0),
+        restored_size: TreeSize(0),
         committed: TreeSize(0),
         containment_generation: 0,
         outlet_generation: 0,
@@ -81,7 +81,7 @@ async fn unreadable_note_is_skipped_fork_is_fatal() {
         tree_size: TreeSize(0),
         last_committed: UnixNanos(0),
         installed: 0,
-        taken: TreeSize(0),
+        restored_size: TreeSize(0),
         committed: TreeSize(0),
         containment_generation: 0,
         outlet_generation: 0,

@@ -203,7 +203,7 @@ pub(crate) fn batch(
     events: Vec<Vec<u8>>,
 ) -> (peer::item::Item, BatchDigest) {
     let statement = statement(COLLECTOR, sequence, previous, &events);
-    let digest = BatchDigest::of(&batch_signed_bytes(ORIGIN, &statement).unwrap());
+    let digest = BatchDigest::from_signed_bytes(&batch_signed_bytes(ORIGIN, &statement).unwrap());
     let batch = v1::Batch {
         public_key: statement.public_key,
         collector_id: statement.collector_id,
@@ -237,7 +237,7 @@ impl Node {
         let (first, digest) = batch(1, &BatchDigest::NONE, three());
         let (second, digest) = batch(2, &digest, vec![b"four".to_vec()]);
         let (closing, _) = batch(3, &digest, Vec::new());
-        Self::of(vec![
+        Self::from_items(vec![
             peer::item::Item::Genesis(genesis()),
             registration(),
             opening(),
@@ -249,10 +249,10 @@ impl Node {
 
     /// Six batches of a hundred events after the same three entries.
     fn long() -> Self {
-        Self::of_batches(genesis(), 6)
+        Self::from_batches(genesis(), 6)
     }
 
-    fn of_batches(genesis: v1::Genesis, batches: u64) -> Self {
+    fn from_batches(genesis: v1::Genesis, batches: u64) -> Self {
         let mut items = vec![
             peer::item::Item::Genesis(genesis),
             registration(),
@@ -270,7 +270,7 @@ impl Node {
             previous = digest;
             items.push(item);
         }
-        Self::of(items)
+        Self::from_items(items)
     }
 
     /// A rule contains the session of the only event.
@@ -278,7 +278,7 @@ impl Node {
         let (first, digest) = batch(1, &BatchDigest::NONE, vec![started("s-1").encode_to_vec()]);
         let (second, digest) = batch(2, &digest, vec![b"two".to_vec()]);
         let (closing, _) = batch(3, &digest, Vec::new());
-        Self::of(vec![
+        Self::from_items(vec![
             peer::item::Item::Genesis(genesis()),
             registration(),
             activation(),
@@ -289,7 +289,7 @@ impl Node {
         ])
     }
 
-    fn of(items: Vec<peer::item::Item>) -> Self {
+    fn from_items(items: Vec<peer::item::Item>) -> Self {
         let world = World::new();
         let (store, writer) = StateStore::open(&world.dir()).unwrap();
         let mut node = Self {
@@ -341,15 +341,21 @@ impl Node {
 
     /// Asks the node to cosign everything, when it signed `signed` entries before and did not apply
     /// `taken` of them.
-    async fn cosign(&self, signed: u64, taken: u64) -> Result<(), CosignError> {
-        let running = self.start(genesis(), &[], signed, taken);
-        let answer = running.cosign(self.tree(self.size.0), taken).await;
+    async fn cosign(&self, signed: u64, restored_size: u64) -> Result<(), CosignError> {
+        let running = self.start(genesis(), &[], signed, restored_size);
+        let answer = running.cosign(self.tree(self.size.0), restored_size).await;
         running.stop().await;
         answer
     }
 
     /// Starts the cosigner of a node whose configuration names the `others`.
-    fn start(&self, genesis: v1::Genesis, others: &[u64], signed: u64, taken: u64) -> Running {
+    fn start(
+        &self,
+        genesis: v1::Genesis,
+        others: &[u64],
+        signed: u64,
+        restored_size: u64,
+    ) -> Running {
         let path = self.world.root.path().join("signed-tree");
         let _ = std::fs::remove_file(&path);
         SignedTreeFile::create(&path).unwrap();
@@ -362,7 +368,7 @@ impl Node {
             apply_version: 1,
             tree_size: self.size,
             last_committed: UnixNanos(1),
-            taken: TreeSize(taken),
+            restored_size: TreeSize(restored_size),
             installed: 0,
             committed: TreeSize(0),
             containment_generation: 0,
@@ -406,11 +412,11 @@ struct Running {
 }
 
 impl Running {
-    async fn cosign(&self, tree: SignedTree, taken: u64) -> Result<(), CosignError> {
+    async fn cosign(&self, tree: SignedTree, restored_size: u64) -> Result<(), CosignError> {
         loop {
             match self.handle.cosign(tree).await {
                 // The request timed out while verification continues: retry.
-                Err(CosignError::Unchecked { .. }) if taken != u64::MAX => (),
+                Err(CosignError::Unchecked { .. }) if restored_size != u64::MAX => (),
                 answer => return answer.map(drop),
             }
         }

@@ -422,7 +422,7 @@ fn trust_domain_and_ca_certs_have_no_identity() {
         let mut params = leaf(id, VALID);
         params.key_usages = vec![DigitalSignature, usage];
         let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-        proofline_node::net::tls::SpiffeId::of_certificate(certificate.der())
+        proofline_node::net::tls::SpiffeId::from_certificate(certificate.der())
             .map_or_else(|error| error.to_string(), |id| id.to_string())
     };
     assert_eq!(named(&node("alpha"), DigitalSignature), node("alpha"));

@@ -40,7 +40,6 @@ pub enum CanonicalError {
 impl CanonicalError {
     /// Returns whether the message is well formed, and has something that this release does not
     /// know. That says nothing about who wrote it.
-    #[must_use]
     pub fn is_later_release(&self) -> bool {
         matches!(self, Self::Unreadable { reason, .. } if reason == LATER_RELEASE)
     }
@@ -52,7 +51,6 @@ impl CanonicalError {
 }
 
 /// Whether this release knows all that a message has.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Understood {
     Fully,

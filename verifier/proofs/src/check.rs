@@ -13,7 +13,6 @@ pub enum Outcome {
 
 impl Outcome {
     /// Returns the word that reports use.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Passed => "pass",
@@ -115,7 +114,6 @@ pub enum CheckName {
 
 impl CheckName {
     /// Returns the name as reports print it.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Format => "format",
@@ -184,8 +182,7 @@ pub enum Integrity {
 impl Integrity {
     /// Returns the verdict over some checks: one failure proves the evidence wrong, and one missing
     /// check leaves it undecided.
-    #[must_use]
-    pub fn of(checks: &[Check]) -> Self {
+    pub fn from_checks(checks: &[Check]) -> Self {
         let any = |outcome| checks.iter().any(|check| check.outcome == outcome);
         if any(Outcome::Failed) {
             Self::ProvenWrong
@@ -197,7 +194,6 @@ impl Integrity {
     }
 
     /// Returns the word that reports use.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Verified => "verified",
@@ -207,7 +203,6 @@ impl Integrity {
     }
 
     /// Returns the exit code of `proofline-verify`.
-    #[must_use]
     pub fn exit_code(self) -> u8 {
         match self {
             Self::Verified => 0,
@@ -237,7 +232,6 @@ pub enum Completeness {
 
 impl Completeness {
     /// Returns the word that reports use.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::NotClaimed => "not claimed",
@@ -268,7 +262,6 @@ pub enum EvidenceKind {
 
 impl EvidenceKind {
     /// Returns the name, which is also the usual file extension.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::TlogProof => "tlog-proof",
@@ -326,7 +319,6 @@ pub enum NotProven {
 
 impl NotProven {
     /// Returns a stable name for scripts.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::UnsentEvents => "unsent-events",
@@ -352,7 +344,6 @@ impl NotProven {
     }
 
     /// Returns the human-readable explanation.
-    #[must_use]
     pub fn sentence(self) -> &'static str {
         match self {
             Self::UnsentEvents => {
@@ -477,7 +468,7 @@ impl Checklist {
 
     /// Takes note of a log without the collectors' signatures. Their checks did not run for every
     /// event, so they must not be listed as passed.
-    pub(crate) fn note_unsigned(&mut self) {
+    pub(crate) fn mark_unsigned(&mut self) {
         self.checks.retain(|check| {
             !matches!(
                 check.name,

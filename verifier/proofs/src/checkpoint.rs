@@ -27,7 +27,6 @@ pub enum CheckpointError {
     /// The size is not a decimal number without leading zeros.
     #[error("the tree size is not a plain decimal number")]
     Size,
-    /// The root is not canonical base64 of 32 bytes.
     #[error("the root is not canonical base64 of 32 bytes")]
     Root,
 }
@@ -51,9 +50,6 @@ pub struct Checkpoint {
 
 impl Checkpoint {
     /// Parses the text of a note: exactly three lines, no extension lines.
-    ///
-    /// # Errors
-    /// [`CheckpointError`].
     pub fn parse_text(text: &str) -> Result<Self, CheckpointError> {
         let mut lines = text
             .strip_suffix('\n')
@@ -94,15 +90,11 @@ impl Checkpoint {
     }
 
     /// Parses the checkpoint in a signed note. No signature is verified.
-    ///
-    /// # Errors
-    /// [`CheckpointError`].
     pub fn parse_note(note: &[u8]) -> Result<Self, CheckpointError> {
         Self::parse_text(SignedNote::parse(note)?.text())
     }
 
     /// Returns the text that the log signs.
-    #[must_use]
     pub fn note_text(&self) -> String {
         format!(
             "{}\n{}\n{}\n",
@@ -113,7 +105,6 @@ impl Checkpoint {
     }
 
     /// Returns size and root of the log's own tree.
-    #[must_use]
     pub fn head(&self) -> TreeHead<LogHash> {
         TreeHead {
             size: self.size.within_log(),
@@ -123,7 +114,6 @@ impl Checkpoint {
 }
 
 /// Returns the bytes that a cosignature/v1 made at `unix_s` covers.
-#[must_use]
 pub fn cosignature_signed_bytes(unix_s: u64, note_text: &str) -> Vec<u8> {
     format!("cosignature/v1\ntime {unix_s}\n{note_text}").into_bytes()
 }

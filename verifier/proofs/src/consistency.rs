@@ -94,9 +94,6 @@ pub struct ConsistencyProof {
 
 impl ConsistencyProof {
     /// Parses a consistency proof strictly.
-    ///
-    /// # Errors
-    /// [`ConsistencyError::Form`].
     pub fn parse(bytes: &[u8]) -> Result<Self, ConsistencyError> {
         if bytes.len() > CONSISTENCY_PROOF_BYTES_MAX {
             return Err(ConsistencyError::Form);
@@ -124,7 +121,6 @@ impl ConsistencyProof {
     }
 
     /// Returns the text of the proof.
-    #[must_use]
     pub fn encode(&self) -> String {
         let mut text = format!(
             "{CONSISTENCY_PROOF_HEADER}\nold {}\nnew {}\n",
@@ -152,9 +148,6 @@ impl HeldCheckpoint {
     /// Checks that this checkpoint and a verified one belong to one append-only log; either may be
     /// the older. They may belong to two logs of a ledger, if the policy pins the earlier log and
     /// all logs between them.
-    ///
-    /// # Errors
-    /// [`ConsistencyError`].
     pub fn verify_with(
         &self,
         other: &VerifiedCheckpoint,

@@ -39,14 +39,12 @@ coordinate! {
 
 impl TreeSize {
     /// Returns the number of entries in a log of this size.
-    #[must_use]
     pub const fn within_log(self) -> Self {
         Self(logs::within(self.0))
     }
 
     /// Returns the leaf of an entry in the log of this size. An entry of another log gets a leaf
     /// that the tree does not have.
-    #[must_use]
     pub const fn leaf_of(self, index: u64) -> LeafIndex {
         LeafIndex(index.wrapping_sub(logs::start(self.0)))
     }

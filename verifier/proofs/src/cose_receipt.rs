@@ -61,7 +61,6 @@ pub enum CoseReceiptError {
     /// The entry was not given.
     #[error("a receipt does not hold its entry: give the entry's bytes too (--entry)")]
     NoEntry,
-    /// The signed subject is about another entry than the proof.
     #[error("the signed subject is entry {subject}, the proof is about entry {index}")]
     OtherSubject {
         /// In the protected header.
@@ -107,7 +106,7 @@ impl ReceiptAlgorithm {
         }
     }
 
-    fn of(number: i64) -> Result<Self, CoseReceiptError> {
+    fn from_number(number: i64) -> Result<Self, CoseReceiptError> {
         match number {
             -19 => Ok(Self::Ed25519),
             -8 => Ok(Self::EdDsa),
@@ -139,9 +138,6 @@ pub struct CoseReceipt {
 
 impl CoseReceipt {
     /// Parses a receipt strictly. Nothing is verified.
-    ///
-    /// # Errors
-    /// [`CoseReceiptError`].
     pub fn parse(bytes: &[u8]) -> Result<Self, CoseReceiptError> {
         if bytes.len() > COSE_RECEIPT_BYTES_MAX {
             return Err(CoseReceiptError::TooLong { bytes: bytes.len() });
@@ -151,7 +147,7 @@ impl CoseReceipt {
         let signed = ProtectedHeader::read(outer.protected).ok_or(CoseReceiptError::Form)?;
         let proof = ReceiptProof::read(outer.proof).ok_or(CoseReceiptError::Form)?;
 
-        let algorithm = ReceiptAlgorithm::of(signed.algorithm)?;
+        let algorithm = ReceiptAlgorithm::from_number(signed.algorithm)?;
         if signed.structure != RFC9162_SHA256 {
             return Err(CoseReceiptError::Structure(signed.structure));
         }
@@ -186,7 +182,6 @@ impl CoseReceipt {
     }
 
     /// Returns the bytes of the receipt.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let proof = CborWriter::default()
             .head(MajorType::Array, 3)
@@ -216,7 +211,6 @@ impl CoseReceipt {
 
     /// Returns what the signature covers: the `Sig_structure` of RFC 9052 over the protected header
     /// and the root.
-    #[must_use]
     pub fn signed_bytes(&self, root: &LogHash) -> Vec<u8> {
         let head = CborWriter::default()
             .head(MajorType::Array, 4)

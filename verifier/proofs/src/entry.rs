@@ -36,7 +36,6 @@ pub enum EntryError {
         /// The actual index.
         actual: EntryIndex,
     },
-    /// A session without a session root, or the reverse.
     #[error("the entry has a session without a root of it, or a root without a session")]
     SessionRootPresence,
     /// The session root is malformed.
@@ -47,13 +46,10 @@ pub enum EntryError {
 impl EntryError {
     /// Returns whether the entry has a field, a kind, a verdict or an apply version that this
     /// release does not know. Only its inclusion in a log shows that a later release wrote it.
-    #[must_use]
     pub fn is_later_release(&self) -> bool {
         matches!(self, Self::Canonical(error) if error.is_later_release())
     }
 
-    #[doc(hidden)]
-    #[must_use]
     pub fn later_release() -> Self {
         CanonicalError::later_release("the entry").into()
     }
@@ -104,9 +100,6 @@ pub struct LogEntry {
 
 impl LogEntry {
     /// Parses the exact bytes of an entry, of its core, and of the event in it.
-    ///
-    /// # Errors
-    /// [`EntryError`].
     pub fn parse(bytes: &[u8]) -> Result<Self, EntryError> {
         match Self::parse_known(bytes)? {
             (entry, Understood::Fully) => Ok(entry),
@@ -116,7 +109,6 @@ impl LogEntry {
 
     /// Like [`Self::parse`], but passes over what a later release has added to a known kind of
     /// entry. It is for readers that check single fields, and conclude nothing from an absence.
-    #[doc(hidden)]
     pub fn parse_known(bytes: &[u8]) -> Result<(Self, Understood), EntryError> {
         if bytes.len() > ENTRY_BYTES_MAX {
             return Err(EntryError::TooLong { bytes: bytes.len() });
@@ -174,7 +166,6 @@ impl LogEntry {
     }
 
     /// If the entry is a duplicate report of a call, returns the index of the first report.
-    #[must_use]
     pub fn same_call_as(&self) -> Option<EntryIndex> {
         self.decision
             .as_ref()
@@ -183,7 +174,6 @@ impl LogEntry {
     }
 
     /// Returns the agent that an event names; empty if it names none.
-    #[must_use]
     pub fn agent_id(&self) -> &str {
         self.attribution()
             .and_then(|attribution| attribution.agent.as_ref())
@@ -191,7 +181,6 @@ impl LogEntry {
     }
 
     /// Returns the credential of an event: its own, or else its session's.
-    #[must_use]
     pub fn credential_id(&self) -> Option<&str> {
         let own = self
             .attribution()
@@ -225,15 +214,11 @@ impl LogEntry {
 
     /// Parses an entry and checks that it names the index at which it was found, so that later
     /// checks can rely on [`Self::index`].
-    ///
-    /// # Errors
-    /// [`EntryError`].
     pub fn parse_at(bytes: &[u8], index: EntryIndex) -> Result<Self, EntryError> {
         Self::parse(bytes)?.found_at(index)
     }
 
     /// Like [`Self::parse_at`], for the readers of [`Self::parse_known`].
-    #[doc(hidden)]
     pub fn parse_known_at(bytes: &[u8], index: EntryIndex) -> Result<Self, EntryError> {
         Self::parse_known(bytes)?.0.found_at(index)
     }
@@ -273,7 +258,6 @@ pub(crate) fn session_hashes(entry: &[u8]) -> Option<(ContentHash, ContentHash)>
 }
 
 /// Returns the session's part in an earlier log that this encoded entry continues.
-#[must_use]
 pub fn continued_by(entry: &[u8]) -> Option<v1::EarlierSession> {
     let entry: v1::Entry = prost::Message::decode(entry).ok()?;
     let core: v1::EntryCore = prost::Message::decode(entry.core).ok()?;

@@ -82,7 +82,6 @@ impl Refusal for FormatError {
 }
 
 /// Returns the checks of a file that is in no known format.
-#[must_use]
 pub fn check_unrecognised() -> Checklist {
     let mut checklist = Checklist::new(None, &[CheckName::Format]);
     checklist.record(
@@ -95,7 +94,6 @@ pub fn check_unrecognised() -> Checklist {
 
 /// Returns the signed note in a file of evidence, or the file itself if it is a checkpoint. Nothing
 /// is verified.
-#[must_use]
 pub fn checkpoint_in(file: &[u8]) -> Option<Vec<u8>> {
     let file = DatedProof::proof_in(file);
     let note = match recognise(file) {
@@ -116,7 +114,6 @@ pub fn checkpoint_in(file: &[u8]) -> Option<Vec<u8>> {
 const ARCHIVE_PREFIX: &[u8] = b"PK\x03\x04";
 
 /// Tells the format of a file by its content.
-#[must_use]
 pub fn recognise(file: &[u8]) -> Option<EvidenceKind> {
     const TLOG_PROOF_PREFIX: &[u8] = b"c2sp.org/tlog-proof@";
     if file.starts_with(TLOG_PROOF_PREFIX) {

@@ -16,7 +16,6 @@ pub const BATCH_STATEMENT_CONTEXT: &str = "proofline/v1 batch statement";
 pub const FACTS_CONTEXT: &str = "proofline/v1 facts";
 
 /// Returns the digest of the facts that a decision names, from their exact bytes.
-#[must_use]
 pub fn facts_digest(facts: &[u8]) -> [u8; 32] {
     blake3::derive_key(FACTS_CONTEXT, facts)
 }
@@ -116,13 +115,11 @@ impl BatchDigest {
     pub const NONE: Self = Self([0; 32]);
 
     /// Digests the signed bytes of a batch.
-    #[must_use]
-    pub fn of(signed_bytes: &[u8]) -> Self {
+    pub fn from_signed_bytes(signed_bytes: &[u8]) -> Self {
         Self(blake3::derive_key(BATCH_STATEMENT_CONTEXT, signed_bytes))
     }
 
     /// Returns the 32 bytes.
-    #[must_use]
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }

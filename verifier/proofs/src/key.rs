@@ -52,9 +52,6 @@ pub struct KeyName(String);
 
 impl KeyName {
     /// Parses a name: 1 to 255 bytes without white space, control characters and plus signs.
-    ///
-    /// # Errors
-    /// [`KeyError::Name`].
     pub fn parse(text: &str) -> Result<Self, KeyError> {
         let is_forbidden = |character: char| {
             character.is_whitespace() || character.is_control() || character == '+'
@@ -66,7 +63,6 @@ impl KeyName {
     }
 
     /// Returns the text.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -83,7 +79,7 @@ impl fmt::Display for KeyName {
 pub struct KeyId(pub [u8; 4]);
 
 impl KeyId {
-    fn of(name: &KeyName, type_byte: u8, public_key: &[u8]) -> Self {
+    fn new(name: &KeyName, type_byte: u8, public_key: &[u8]) -> Self {
         let hash = Sha256::new()
             .chain_update(name.as_str())
             .chain_update([b'\n', type_byte])
@@ -154,9 +150,6 @@ pub struct VerifierKey {
 
 impl VerifierKey {
     /// Creates a key from the Ed25519 public key of a log or a cosigner.
-    ///
-    /// # Errors
-    /// [`KeyError::Weak`].
     pub fn new(
         name: KeyName,
         signature_type: SignatureType,
@@ -164,7 +157,7 @@ impl VerifierKey {
     ) -> Result<Self, KeyError> {
         let key = parse_public_key(public_key).ok_or(KeyError::Weak)?;
         Ok(Self {
-            id: KeyId::of(&name, signature_type.byte(), public_key),
+            id: KeyId::new(&name, signature_type.byte(), public_key),
             name,
             signature_type,
             key,
@@ -172,9 +165,6 @@ impl VerifierKey {
     }
 
     /// Parses a vkey: `name+id+base64(type || key)`.
-    ///
-    /// # Errors
-    /// [`KeyError`].
     pub fn parse(vkey: &str) -> Result<Self, KeyError> {
         let (name, id, type_byte, public_key) = split(vkey)?;
         let key = Self::new(name, SignatureType::from_byte(type_byte)?, &public_key)?;
@@ -182,25 +172,21 @@ impl VerifierKey {
     }
 
     /// Returns the name.
-    #[must_use]
     pub fn name(&self) -> &KeyName {
         &self.name
     }
 
     /// Returns the key id.
-    #[must_use]
     pub fn id(&self) -> KeyId {
         self.id
     }
 
     /// Returns the key's signature type.
-    #[must_use]
     pub fn signature_type(&self) -> SignatureType {
         self.signature_type
     }
 
     /// Returns the 32 bytes of the Ed25519 key.
-    #[must_use]
     pub fn public_key(&self) -> &[u8; 32] {
         self.key.as_bytes()
     }
@@ -231,7 +217,7 @@ fn split(vkey: &str) -> Result<(KeyName, &str, u8, Vec<u8>), KeyError> {
 pub(crate) fn is_ml_dsa(vkey: &str) -> Result<bool, KeyError> {
     match split(vkey)? {
         (name, id, type_byte @ 0x06, public_key) if public_key.len() == 1_312 => {
-            KeyId::of(&name, type_byte, &public_key)
+            KeyId::new(&name, type_byte, &public_key)
                 .check(id)
                 .map(|()| true)
         }

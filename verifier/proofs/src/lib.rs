@@ -14,7 +14,7 @@
 //! [`check_bundle`], returns a [`Checklist`] and the typed result that the file proves.
 //!
 //! # Pieces, for clients and nodes
-//! - Trust: [`Policy::parse`], [`Policy::of_cluster`], [`Policy::encode`];
+//! - Trust: [`Policy::parse`], [`Policy::for_cluster`], [`Policy::encode`];
 //!   [`Policy::verify_checkpoint`] gives a [`VerifiedCheckpoint`], whose
 //!   [`VerifiedCheckpoint::verify_inclusion`] takes an entry; [`HeldCheckpoint::verify_with`]
 //!   compares two checkpoints. A [`FormerSet`] is a set of nodes that was replaced, an [`EndedLog`]
@@ -30,7 +30,7 @@
 //! - Registrations: [`Registry::begin`], [`Registry::admit`], [`Registry::collector`];
 //!   [`Registry::succeed`] leads to the next log.
 //! - Signed bytes: [`batch_signed_bytes`], [`open_lane_signed_bytes`], [`command_signed_bytes`],
-//!   [`BatchDigest::of`], and their checks [`verify_statement`], [`verify_open_lane`],
+//!   [`BatchDigest::from_signed_bytes`], and their checks [`verify_statement`], [`verify_open_lane`],
 //!   [`verify_command_signature`].
 
 mod attestation;
@@ -120,7 +120,6 @@ pub use tree::{
 pub use trust::{Cosigner, TrustError, VerifiedCheckpoint, verify_cosigned_by};
 
 /// What the programs share to walk relations and to date proofs. It may change in any release.
-#[doc(hidden)]
 pub mod internal {
     pub use crate::completeness::{
         ListReader, MissingList, ProvenLists, WalkResult, is_unasked, link_keys, walk_of_subjects,

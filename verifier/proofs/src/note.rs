@@ -26,7 +26,6 @@ pub enum NoteError {
         /// Its length.
         bytes: usize,
     },
-    /// More than [`NOTE_SIGNATURES_MAX`] signatures.
     #[error("the note has more than {NOTE_SIGNATURES_MAX} signatures")]
     TooManySignatures,
     /// Not UTF-8, or with a control character other than newline.
@@ -39,7 +38,6 @@ pub enum NoteError {
     /// the end.
     #[error("the note is not a text, an empty line and signature lines")]
     Form,
-    /// A malformed signature line.
     #[error("signature line {line} is malformed")]
     SignatureLine {
         /// Counted from 1.
@@ -82,8 +80,7 @@ pub struct NoteSignature {
 
 impl NoteSignature {
     /// Wraps a log's Ed25519 signature over the note text.
-    #[must_use]
-    pub fn of_log(key: &VerifierKey, signature: &[u8; 64]) -> Self {
+    pub fn by_log(key: &VerifierKey, signature: &[u8; 64]) -> Self {
         Self {
             name: key.name().clone(),
             id: key.id(),
@@ -92,8 +89,7 @@ impl NoteSignature {
     }
 
     /// Wraps a cosignature, made at `unix_s` over [`crate::cosignature_signed_bytes`].
-    #[must_use]
-    pub fn of_cosigner(key: &VerifierKey, unix_s: u64, signature: &[u8; 64]) -> Self {
+    pub fn by_cosigner(key: &VerifierKey, unix_s: u64, signature: &[u8; 64]) -> Self {
         Self {
             name: key.name().clone(),
             id: key.id(),
@@ -147,9 +143,6 @@ impl SignedNote {
     }
 
     /// Parses a note strictly. Nothing is verified.
-    ///
-    /// # Errors
-    /// [`NoteError`].
     pub fn parse(bytes: &[u8]) -> Result<Self, NoteError> {
         if bytes.len() > NOTE_BYTES_MAX {
             return Err(NoteError::TooLong { bytes: bytes.len() });
@@ -173,7 +166,6 @@ impl SignedNote {
     }
 
     /// Returns the note's bytes.
-    #[must_use]
     pub fn encode(&self) -> String {
         let mut note = format!("{}\n", self.text);
         for line in &self.signatures {
@@ -184,13 +176,11 @@ impl SignedNote {
     }
 
     /// Returns the signed text, with its final newline.
-    #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 
     /// Returns the signature lines.
-    #[must_use]
     pub fn signatures(&self) -> &[NoteSignature] {
         &self.signatures
     }

@@ -27,8 +27,7 @@ pub struct DataSubject {
 
 impl DataSubject {
     /// Returns the data subject of a committed payload; `None` if the event identifies none.
-    #[must_use]
-    pub fn of(event: &v1::Event, commitment: &v1::Commitment) -> Option<Self> {
+    pub fn from_event(event: &v1::Event, commitment: &v1::Commitment) -> Option<Self> {
         let (issuer, subject) = match commitment.key_ref.strip_prefix(SUBJECT_PREFIX) {
             Some(named) => named.split_once(' ')?,
             None => {
@@ -45,7 +44,6 @@ impl DataSubject {
     }
 
     /// Returns the data subject of an erasure command.
-    #[must_use]
     pub fn erased_by(command: &v1::EraseSubject) -> Self {
         Self {
             tenant_id: command.tenant_id.clone(),
@@ -72,15 +70,11 @@ pub enum PayloadMismatch {
     /// The content or the salt differs.
     #[error("content and salt do not give the committed digest")]
     Digest,
-    /// The algorithm is not one of this version.
     #[error("the commitment names an algorithm that this version does not know")]
     Algorithm,
 }
 
 /// Verifies content and salt against a commitment.
-///
-/// # Errors
-/// [`PayloadMismatch`].
 pub fn verify_payload(
     commitment: &v1::Commitment,
     salt: &[u8],

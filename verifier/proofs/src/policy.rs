@@ -83,7 +83,6 @@ pub enum PolicyLineError {
         /// `log` or `witness`.
         role: &'static str,
     },
-    /// The key is already in the policy.
     #[error("the key of {0} is already in the policy")]
     DuplicateKey(String),
     /// The name is taken, or the reserved `none`.
@@ -92,7 +91,6 @@ pub enum PolicyLineError {
     /// No line before this one defines the name.
     #[error("{0:?} is not defined before this line")]
     Undefined(String),
-    /// The name is a member of a group already.
     #[error("{0:?} is a member of a group already")]
     MemberTwice(String),
     /// The threshold is not between 1 and the number of members.
@@ -103,7 +101,6 @@ pub enum PolicyLineError {
         /// Members of the group.
         members: usize,
     },
-    /// There is a quorum line already.
     #[error("the policy has a quorum line already")]
     QuorumTwice,
     /// A URL, a name or a member has white space or control characters, or is empty.
@@ -198,9 +195,6 @@ pub struct PolicyDraft {
 
 impl PolicyDraft {
     /// Adds a log that is trusted to sign checkpoints of the origin that its key names.
-    ///
-    /// # Errors
-    /// [`PolicyLineError`].
     pub fn add_log(&mut self, key: VerifierKey, url: Option<&str>) -> Result<(), PolicyLineError> {
         if key.signature_type() != SignatureType::Ed25519 {
             return Err(PolicyLineError::KeyRole {
@@ -224,9 +218,6 @@ impl PolicyDraft {
     }
 
     /// Adds a witness: a node, or an external party.
-    ///
-    /// # Errors
-    /// [`PolicyLineError`].
     pub fn add_witness(
         &mut self,
         name: &str,
@@ -261,9 +252,6 @@ impl PolicyDraft {
     }
 
     /// Adds a group of witnesses and of groups that were added before.
-    ///
-    /// # Errors
-    /// [`PolicyLineError`].
     pub fn add_group(
         &mut self,
         name: &str,
@@ -304,9 +292,6 @@ impl PolicyDraft {
     }
 
     /// Sets the witness or group that forms the quorum; `none` requires no cosignature.
-    ///
-    /// # Errors
-    /// [`PolicyLineError`].
     pub fn set_quorum(&mut self, name: &str) -> Result<(), PolicyLineError> {
         if self.quorum.is_some() {
             return Err(PolicyLineError::QuorumTwice);
@@ -323,9 +308,6 @@ impl PolicyDraft {
     }
 
     /// Completes the policy.
-    ///
-    /// # Errors
-    /// [`PolicyError::NoQuorum`].
     pub fn finish(mut self) -> Result<Policy, PolicyError> {
         let quorum = self.quorum.take().ok_or(PolicyError::NoQuorum)?;
         Ok(Policy {
@@ -445,10 +427,7 @@ impl Policy {
 
     /// Makes the usual policy of a cluster: its log key, and cosignatures of `threshold` of its
     /// nodes.
-    ///
-    /// # Errors
-    /// [`PolicyLineError`].
-    pub fn of_cluster(
+    pub fn for_cluster(
         log: VerifierKey,
         nodes: Vec<VerifierKey>,
         threshold: Threshold,
@@ -468,7 +447,6 @@ impl Policy {
     }
 
     /// Returns the policy with these former sets of nodes, oldest first.
-    #[must_use]
     pub fn with_former(mut self, former: Vec<FormerSet>) -> Self {
         self.lines.former = former;
         self
@@ -476,41 +454,35 @@ impl Policy {
 
     /// Returns the policy with the root certificates of the timestamp authorities that the reader
     /// trusts.
-    #[must_use]
     pub fn with_timestamp_roots(mut self, roots: TimestampRoots) -> Self {
         self.lines.timestamp_roots = roots;
         self
     }
 
     /// Returns those root certificates; by default there are none.
-    #[must_use]
     pub fn timestamp_roots(&self) -> &TimestampRoots {
         &self.lines.timestamp_roots
     }
 
     /// Returns the SHA-256 of the policy's text without its comments, in hexadecimal.
-    #[must_use]
     pub fn fingerprint(&self) -> String {
         let digest = Sha256::digest(self.encode());
         digest.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
     /// Returns how many members of a group must have cosigned, and the members.
-    #[must_use]
     pub fn group(&self, name: &str) -> Option<(usize, &[String])> {
         let group = self.lines.groups.iter().find(|group| group.name == name)?;
         Some((group.needed(), &group.members))
     }
 
     /// Returns the sets of nodes that were replaced.
-    #[must_use]
     pub fn former(&self) -> &[FormerSet] {
         &self.lines.former
     }
 
     /// Returns the text of the policy file. Its only comments are the former sets of nodes and the
     /// ended logs.
-    #[must_use]
     pub fn encode(&self) -> String {
         let mut text = String::new();
         for log in &self.lines.logs {
@@ -550,7 +522,6 @@ impl Policy {
     }
 
     /// Returns the trusted logs.
-    #[must_use]
     pub fn logs(&self) -> &[PolicyKey] {
         &self.lines.logs
     }
@@ -578,13 +549,11 @@ impl Policy {
     }
 
     /// Returns which cosignatures a checkpoint needs.
-    #[must_use]
     pub fn quorum(&self) -> &Quorum {
         &self.quorum
     }
 
     /// Returns whether cosignatures of these witnesses, by their names in the policy, are enough.
-    #[must_use]
     pub fn is_met_by(&self, cosigned: &BTreeSet<&str>) -> bool {
         let Quorum::Of(quorum) = &self.quorum else {
             return true;

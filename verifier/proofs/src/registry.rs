@@ -182,7 +182,6 @@ pub struct Registry {
 
 impl Registry {
     /// Creates the registry from the genesis entry.
-    #[must_use]
     pub fn begin(genesis: &v1::Genesis) -> Self {
         let mut registry = Self {
             origin: genesis.origin.clone(),
@@ -218,14 +217,13 @@ impl Registry {
         command: &v1::SignedCommand,
     ) -> Result<(), CommandError> {
         let action = self.authorised(entry, command)?;
-        self.note_operator_command(&action, command);
+        self.apply_operator_command(&action, command);
         carry_out(self, action, entry.index);
         Ok(())
     }
 
     /// Like [`Self::admit`], but passes over the fields that a later release has added to the
     /// command. The signatures cover them.
-    #[doc(hidden)]
     pub fn admit_known(
         &mut self,
         entry: &LogEntry,
@@ -234,7 +232,7 @@ impl Registry {
         let decoded = decode_known("Command", &command.command).map(|(known, _)| known);
         let committed_unix_ns = Some(entry.committed_unix_ns);
         let action = self.signed_as(entry.index, committed_unix_ns, command, decoded)?;
-        self.note_operator_command(&action, command);
+        self.apply_operator_command(&action, command);
         carry_out(self, action, entry.index);
         Ok(())
     }
@@ -283,7 +281,7 @@ impl Registry {
 
     /// Records a command that changes the operators. Returns false for any other command, and for a
     /// duplicate.
-    fn note_operator_command(&mut self, action: &Action, command: &v1::SignedCommand) -> bool {
+    fn apply_operator_command(&mut self, action: &Action, command: &v1::SignedCommand) -> bool {
         matches!(
             action,
             Action::RegisterOperator(_)
@@ -444,7 +442,6 @@ impl Registry {
     }
 
     /// Looks up the passkeys that an operator had when an entry was committed.
-    #[must_use]
     pub fn passkeys(&self, operator: &str, at: EntryIndex) -> &[v1::RegisterPasskey] {
         match self.passkeys.before(operator, at) {
             RegistrationStatus::Current(all) => all,
@@ -453,7 +450,6 @@ impl Registry {
     }
 
     /// Looks up what was registered for a collector when an entry was committed.
-    #[must_use]
     pub fn collector(
         &self,
         id: &str,
@@ -464,7 +460,6 @@ impl Registry {
 
     /// Returns the key of a node that was registered and not retired as of the last command that
     /// was admitted.
-    #[must_use]
     pub fn node(&self, id: u64) -> Option<&v1::NodeKey> {
         self.nodes.get(&id)
     }
@@ -493,7 +488,6 @@ impl Registry {
     }
 
     /// Names the keys of the policy that belong to nodes which the file shows as retired.
-    #[must_use]
     pub fn retired_keys_in(&self, policy: &Policy) -> Vec<String> {
         let mut warnings = Vec::new();
         for (name, witness) in policy.witnesses() {

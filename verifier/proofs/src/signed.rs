@@ -107,9 +107,6 @@ impl SignedBytesBuilder {
 }
 
 /// Returns the bytes that a batch signature covers.
-///
-/// # Errors
-/// [`SignedError::FieldLength`].
 pub fn batch_signed_bytes(
     origin: &str,
     statement: &v1::BatchStatement,
@@ -127,9 +124,6 @@ pub fn batch_signed_bytes(
 }
 
 /// Returns the bytes that the signature of a lane's opening covers.
-///
-/// # Errors
-/// [`SignedError::FieldLength`].
 pub fn open_lane_signed_bytes(
     origin: &str,
     request: &v1::SignedOpenLane,
@@ -144,9 +138,6 @@ pub fn open_lane_signed_bytes(
 
 /// Returns the bytes that each signature of a command covers; the origin is the one that the
 /// command names.
-///
-/// # Errors
-/// [`SignedError::FieldLength`].
 pub fn command_signed_bytes(command: &v1::SignedCommand) -> Result<Vec<u8>, SignedError> {
     let wrong = |_| SignedError::FieldLength {
         field: "command",
@@ -164,9 +155,6 @@ pub fn command_signed_bytes(command: &v1::SignedCommand) -> Result<Vec<u8>, Sign
 }
 
 /// Returns the bytes that a node's signature of a delivery covers.
-///
-/// # Errors
-/// [`SignedError::FieldLength`].
 pub fn outlet_delivery_signed_bytes(
     origin: &str,
     delivery: &v1::OutletDelivery,
@@ -189,7 +177,6 @@ pub fn outlet_delivery_signed_bytes(
 }
 
 /// Returns the root of the tree over the exact bytes of a batch's events.
-#[must_use]
 pub fn events_root(events: &[impl AsRef<[u8]>]) -> ContentHash {
     let mut tree = Frontier::default();
     for event in events {
@@ -200,9 +187,6 @@ pub fn events_root(events: &[impl AsRef<[u8]>]) -> ContentHash {
 
 /// Checks the signature of a batch statement and returns the digest that the next batch of the lane
 /// names.
-///
-/// # Errors
-/// [`SignedError`].
 pub fn verify_statement(
     origin: &str,
     statement: &v1::BatchStatement,
@@ -214,13 +198,10 @@ pub fn verify_statement(
         &signed,
         &statement.signature,
     )?;
-    Ok(BatchDigest::of(&signed))
+    Ok(BatchDigest::from_signed_bytes(&signed))
 }
 
 /// Checks the signature of a lane's opening.
-///
-/// # Errors
-/// [`SignedError`].
 pub fn verify_open_lane(origin: &str, request: &v1::SignedOpenLane) -> Result<(), SignedError> {
     verify_signature(
         &request.collector_id,
@@ -233,9 +214,6 @@ pub fn verify_open_lane(origin: &str, request: &v1::SignedOpenLane) -> Result<()
 /// Verifies one Ed25519 signature of a command. Does not check that the signer is authorized. A
 /// passkey's signature names no key, so only [`Registry::admit`](crate::Registry::admit) can verify
 /// it.
-///
-/// # Errors
-/// [`SignedError`].
 pub fn verify_command_signature(
     command: &v1::SignedCommand,
     by: &v1::CommandSignature,
@@ -249,9 +227,6 @@ pub fn verify_command_signature(
 }
 
 /// Verifies the signature of a delivery. Does not check that the key is registered.
-///
-/// # Errors
-/// [`SignedError`].
 pub fn verify_outlet_delivery(
     origin: &str,
     delivery: &v1::OutletDelivery,

@@ -15,7 +15,6 @@ impl Policy {
     ///
     /// `None` unless the proof shows `LogEnded` as the last entry under a trusted checkpoint of a
     /// log that has not ended yet.
-    #[must_use]
     pub fn follow(&self, proof: &TlogProof) -> Option<Self> {
         let last = self
             .verify_checkpoint(proof.checkpoint.as_bytes())

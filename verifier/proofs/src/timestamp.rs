@@ -102,7 +102,6 @@ impl TimestampRoots {
     }
 
     /// Returns whether there is no root.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -119,7 +118,6 @@ pub struct TimestampRequest<'a> {
 
 impl TimestampRequest<'_> {
     /// Returns the body of the HTTP request. It asks for the authority's certificates.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let request = TimeStampReq {
             version: 1,
@@ -135,9 +133,6 @@ impl TimestampRequest<'_> {
     }
 
     /// Checks the authority's response, and returns the token in it.
-    ///
-    /// # Errors
-    /// [`TimestampError`].
     pub fn accept(
         &self,
         response: &[u8],
@@ -174,9 +169,6 @@ pub struct TimestampToken {
 
 impl TimestampToken {
     /// Parses a token, and checks its signature and that it is for `data`.
-    ///
-    /// # Errors
-    /// [`TimestampError`].
     pub fn verify(token: &[u8], data: &[u8]) -> Result<Self, TimestampError> {
         let malformed = |what: &str| TimestampError::Malformed(what.to_owned());
 
@@ -191,7 +183,7 @@ impl TimestampToken {
 
         let info = TstInfo::from_der(content.as_bytes())?;
         let imprint = &info.message_imprint;
-        let digest = Hash::of(&imprint.hash_algorithm)?.digest(data);
+        let digest = Hash::from_identifier(&imprint.hash_algorithm)?.digest(data);
         let time = info.time()?;
 
         let certificates = signed
@@ -223,9 +215,6 @@ impl TimestampToken {
     }
 
     /// Checks that the signer's certificate was valid at the token's time, under one of the roots.
-    ///
-    /// # Errors
-    /// [`TimestampError::Untrusted`].
     pub fn check_chain(&self, roots: &TimestampRoots) -> Result<(), TimestampError> {
         let untrusted = |error: webpki::Error| TimestampError::Untrusted(format!("{error:?}"));
         let anchors = roots
@@ -251,13 +240,11 @@ impl TimestampToken {
     }
 
     /// Returns the name in the signer's certificate.
-    #[must_use]
     pub fn authority(&self) -> &str {
         &self.authority
     }
 
     /// Returns the latest time at which the token may have been made: its time plus its accuracy.
-    #[must_use]
     pub fn latest_unix_ns(&self) -> u64 {
         u64::try_from(self.time.saturating_add(self.accuracy).as_nanos()).unwrap_or(u64::MAX)
     }
@@ -269,8 +256,8 @@ fn find_signer(
     content: &[u8],
     certificates: &[CertificateDer<'static>],
 ) -> Result<(CertificateDer<'static>, String), TimestampError> {
-    let hash = Hash::of(&signer_info.digest_alg)?;
-    let candidates = algorithms::of_signer(&signer_info.signature_algorithm, hash)?;
+    let hash = Hash::from_identifier(&signer_info.digest_alg)?;
+    let candidates = algorithms::signer_algorithms(&signer_info.signature_algorithm, hash)?;
 
     let attributes = signer_info
         .signed_attrs

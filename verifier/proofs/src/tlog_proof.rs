@@ -33,19 +33,16 @@ pub enum TlogProofError {
          byte-order mark or CRLF line ends, remove them"
     )]
     Header,
-    /// The `extra` line is not canonical base64, or empty.
     #[error("the extra line is not canonical base64")]
     Extra,
     /// The `index` line is missing or not a plain decimal number.
     #[error("the index line is missing or malformed")]
     Index,
-    /// A path line is not canonical base64 of 32 bytes, or there are too many.
     #[error("path line {0} is not canonical base64 of 32 bytes, or one too many")]
     Path(usize),
     /// No empty line with a checkpoint below it.
     #[error("no checkpoint below the path")]
     NoCheckpoint,
-    /// No `extra` line: the entry itself is not in the file.
     #[error("the file has no extra line, so it does not hold the entry")]
     NoEntry,
 }
@@ -71,9 +68,6 @@ pub struct TlogProof {
 
 impl TlogProof {
     /// Parses a proof strictly. Nothing is verified.
-    ///
-    /// # Errors
-    /// [`TlogProofError`].
     pub fn parse(bytes: &[u8]) -> Result<Self, TlogProofError> {
         if bytes.len() > TLOG_PROOF_BYTES_MAX {
             return Err(TlogProofError::TooLong { bytes: bytes.len() });
@@ -108,7 +102,6 @@ impl TlogProof {
     }
 
     /// Returns the text of the proof.
-    #[must_use]
     pub fn encode(&self) -> String {
         let mut text = format!("{TLOG_PROOF_HEADER}\n");
         if let Some(entry) = &self.entry {

@@ -25,7 +25,6 @@ pub enum TreeError {
         /// Leaves in the tree.
         size: TreeSize,
     },
-    /// The older tree is the larger one.
     #[error("the older tree has {older} leaves, the newer one only {newer}")]
     SizesReversed {
         /// Leaves in the older tree.
@@ -33,19 +32,16 @@ pub enum TreeError {
         /// Leaves in the newer tree.
         newer: TreeSize,
     },
-    /// The path ends before the root.
     #[error("the path of {hashes} hashes ends below the root")]
     PathTooShort {
         /// Hashes in the path.
         hashes: usize,
     },
-    /// The path continues past the root.
     #[error("the path of {hashes} hashes goes past the root")]
     PathTooLong {
         /// Hashes in the path.
         hashes: usize,
     },
-    /// The path leads to another root.
     #[error("the path leads to root {computed}, not to {expected}")]
     RootMismatch {
         /// The computed root.
@@ -77,9 +73,6 @@ pub struct PathRoots<H> {
 }
 
 /// Parses one hash.
-///
-/// # Errors
-/// [`TreeError::HashLength`].
 pub fn parse_hash<H: TreeHash>(bytes: &[u8]) -> Result<H, TreeError> {
     bytes
         .try_into()
@@ -88,9 +81,6 @@ pub fn parse_hash<H: TreeHash>(bytes: &[u8]) -> Result<H, TreeError> {
 }
 
 /// Parses the hashes of a path, leaf side first.
-///
-/// # Errors
-/// [`TreeError::HashLength`].
 pub fn parse_path<H: TreeHash>(hashes: &[impl AsRef<[u8]>]) -> Result<Vec<H>, TreeError> {
     hashes
         .iter()
@@ -357,13 +347,11 @@ impl<H: TreeHash> Frontier<H> {
 
     /// Continues a tree from its [peaks](Self::peaks); `None` if a tree of this size has another
     /// number of them. Nothing is verified: compare the root with a trusted one.
-    #[must_use]
     pub fn from_peaks(size: TreeSize, peaks: Vec<H>) -> Option<Self> {
         (peaks.len() as u64 == u64::from(size.0.count_ones())).then_some(Self { size, peaks })
     }
 
     /// Returns the roots of its complete subtrees, the largest first.
-    #[must_use]
     pub fn peaks(&self) -> &[H] {
         &self.peaks
     }
@@ -384,13 +372,11 @@ impl<H: TreeHash> Frontier<H> {
     }
 
     /// Returns the number of leaves.
-    #[must_use]
     pub fn size(&self) -> TreeSize {
         self.size
     }
 
     /// Returns the root of the tree over all leaves so far.
-    #[must_use]
     pub fn root(&self) -> H {
         let joined = self
             .peaks

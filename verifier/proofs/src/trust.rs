@@ -21,7 +21,6 @@ pub enum TrustError {
     /// It cannot be read.
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
-    /// The policy names no log with this origin.
     #[error("the policy names no log with origin {origin}")]
     UnknownOrigin {
         /// The checkpoint's origin.
@@ -41,7 +40,6 @@ pub enum TrustError {
         /// The log.
         origin: KeyName,
     },
-    /// A key of the policy signed, and the signature does not verify.
     #[error("the signature of {name} with key {id} does not verify")]
     Forged {
         /// The key's name.
@@ -183,20 +181,17 @@ pub struct VerifiedCheckpoint {
 
 impl VerifiedCheckpoint {
     /// Returns the number of the log.
-    #[must_use]
     pub fn log(&self) -> u32 {
         logs::log_of(self.size.0)
     }
 
     /// Returns which entries of the log are misdated, according to the policy.
-    #[must_use]
     pub fn misdated(&self) -> Option<proofline_proto::v1::MisdatedStretch> {
         self.end?.misdated()
     }
 
     /// Returns whether most cosigners had signed well before a commit time. An entry with that time
     /// is misdated, so it proves no time.
-    #[must_use]
     pub fn predates(&self, committed_unix_ns: u64) -> bool {
         const SKEW_MAX_S: u64 = 300;
         let earlier = self.cosigners.iter().filter(|cosigner| {
@@ -206,7 +201,6 @@ impl VerifiedCheckpoint {
     }
 
     /// Returns origin, size and root.
-    #[must_use]
     pub fn to_checkpoint(&self) -> Checkpoint {
         Checkpoint {
             origin: self.origin.clone(),
@@ -216,7 +210,6 @@ impl VerifiedCheckpoint {
     }
 
     /// Returns size and root of the log's own tree.
-    #[must_use]
     pub fn head(&self) -> TreeHead<LogHash> {
         TreeHead {
             size: self.size.within_log(),
@@ -467,9 +460,6 @@ impl Policy {
     /// A majority of a [former set](crate::FormerSet) counts if the policy proves the checkpoint a
     /// prefix of that set's last one. Of an [ended log](EndedLog) only the last checkpoint and its
     /// proven prefixes count, regardless of cosigners.
-    ///
-    /// # Errors
-    /// [`TrustError`].
     pub fn verify_checkpoint(&self, note: &[u8]) -> Result<VerifiedCheckpoint, TrustError> {
         self.verify_parsed(UnverifiedCheckpoint::parse(note)?)
     }

@@ -47,7 +47,7 @@ impl<'a> AuditBuilder<'a> {
         let named = controls.iter().flat_map(Control::topics);
         for topic in named
             .filter(|_| !scope.pack)
-            .chain(Topic::of_pack().filter(|_| scope.pack))
+            .chain(Topic::in_pack().filter(|_| scope.pack))
         {
             topics.extend((!topics.contains(&topic)).then_some(topic));
         }
@@ -79,7 +79,7 @@ impl<'a> AuditBuilder<'a> {
             blocked: if audit.has(Difference::SelfTestsAreNotCalls) {
                 BlockedCalls::default()
             } else {
-                BlockedCalls::of_layout_2()
+                BlockedCalls::for_layout_2()
             },
             gaps: Gaps::default(),
             sessions: Sessions::new(&audit),
@@ -93,9 +93,9 @@ impl<'a> AuditBuilder<'a> {
     /// only support a proof or a table.
     pub(crate) fn add(&mut self, entry: &LogEntry, exact: &Bytes) -> bool {
         self.add_listed(entry.index.0);
-        self.audit.relations.note_commitment(entry);
+        self.audit.relations.add_commitment(entry);
 
-        let EntryKinds { tenant, kinds, .. } = EntryKinds::of(entry, exact);
+        let EntryKinds { tenant, kinds, .. } = EntryKinds::from_entry(entry, exact);
         let audit = &mut self.audit;
         let placement = audit.proof.placement(entry, &audit.query);
 
@@ -311,7 +311,9 @@ impl<'a> AuditBuilder<'a> {
         let is_counted =
             audit.query.activity && entry.event.is_some() && audit.proof.unproven.is_empty();
         if !is_counted && !matches!(kinds, [] | [EntryKind::Read | EntryKind::Attestation]) {
-            audit.uncounted.push(EventRun::single(Moment::of(entry)));
+            audit
+                .uncounted
+                .push(EventRun::single(Moment::from_entry(entry)));
         }
 
         let mut has_finding = false;

@@ -22,7 +22,6 @@ const NAMED_MAX: usize = 4;
 impl Audit {
     /// Says what went wrong and what it reached, the gravest first. The lines may hold any text
     /// that a collector sent: escape them before printing.
-    #[must_use]
     pub fn concerns(&self) -> Vec<String> {
         let of = |topic: Topic, lines: Vec<String>| {
             lines
@@ -276,7 +275,7 @@ impl Audit {
     fn containment_concerns(&self) -> Vec<String> {
         let has_incident = |id| {
             self.topics.contains(&Topic::Incidents)
-                && self.incidents.of_containment(id).next().is_some()
+                && self.incidents.for_containment(id).next().is_some()
         };
         let subjects = self
             .containments

@@ -12,7 +12,6 @@ use crate::model::{Gaps, call::BlockedCall};
 impl Audit {
     /// If the period had not ended at the export, returns the commit time through which it is
     /// covered.
-    #[must_use]
     pub fn open_through(&self) -> Option<u64> {
         let has_ended = (1..=self.exported_unix_ns).contains(&self.query.to_unix_ns);
         (self.has_end() && !has_ended && !self.proof.reaches_end)
@@ -20,7 +19,6 @@ impl Audit {
     }
 
     /// Says why the file is not proven to hold everything about its period; empty if it is.
-    #[must_use]
     pub fn unproven(&self) -> Vec<String> {
         let mut reasons = self.unproven_in_all_tables();
         if self.other_events() > 0 {
@@ -33,7 +31,6 @@ impl Audit {
     }
 
     /// Says what else is unproven, and which figures rest on it.
-    #[must_use]
     pub fn caveats(&self) -> Vec<String> {
         let mut caveats = Vec::new();
         for stretch in &self.proof.unproven_before {

@@ -31,7 +31,6 @@ type Count = (u64, String);
 impl Audit {
     /// Returns a figure for each topic of the file, and then those of calls that should not have
     /// run.
-    #[must_use]
     pub fn figures(&self) -> Vec<Figure> {
         let actions = self.scope.pack.then_some(Topic::Events);
         let topics = actions.iter().chain(&self.topics);

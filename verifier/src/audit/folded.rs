@@ -83,7 +83,7 @@ impl Audit {
         self.folded.calls.add(entry);
         if let Some(intent) = call::intent(entry) {
             let cells = ReportCells {
-                cells: CallCells::of(entry),
+                cells: CallCells::from_entry(entry),
                 head: CallHead::new(entry).unwrap_or_default(),
                 activity: activity_of(entry),
                 purpose: entry.purpose_ids().next().unwrap_or("").to_owned(),
@@ -112,7 +112,7 @@ impl Audit {
 
         let is_of_self_test = shows_run && attempt.is_self_test();
         if is_of_self_test || call::has_built_in(entry, UNMATCHED_OUTCOME) {
-            let mut row = UnmatchedOutcome::of(entry, outcome);
+            let mut row = UnmatchedOutcome::new(entry, outcome);
             row.is_of_self_test = is_of_self_test;
             self.relations.unmatched.push(row);
         }
@@ -137,7 +137,7 @@ impl Audit {
                         unix_ns: end.committed_unix_ns,
                     },
                     session: attempt.session.clone(),
-                    tally: CallTally::of_totals(attempt.totals()),
+                    tally: CallTally::from_totals(attempt.totals()),
                 })
             }));
         self.add_runs_at_targets(&|first| folded.blocked(first), lists);
@@ -197,7 +197,7 @@ impl Audit {
             let counted = if has_row {
                 Fate::Ran
             } else {
-                Fate::of_class(activity.class)
+                Fate::from_class(activity.class)
             };
             if self.query.activity
                 && (call.fate != counted || call.class != activity.class || call.exceeds_purpose)

@@ -77,7 +77,6 @@ differences! {
 impl Audit {
     /// Returns the layout of its tables. A draft, which has layout 0, gets the newest that every verifier
     /// of its ledger's apply version reads.
-    #[must_use]
     pub fn layout(&self) -> u32 {
         match self.scope.layout {
             0 if Feature::WholeCallTables.is_in(self.apply_version) => AUDIT_LAYOUT,

@@ -21,7 +21,7 @@ impl Audit {
         let (despite_block, allowed) = if !self.has(Difference::OutcomesCountOnce) {
             let mut blocked = OutcomeTally::default();
             for entry in entries {
-                if blocked_outcomes.contains(&Moment::of(&entry).index) {
+                if blocked_outcomes.contains(&Moment::from_entry(&entry).index) {
                     blocked.add_in_layout_3(&entry);
                 } else {
                     tally.add_in_layout_3(&entry);

@@ -73,7 +73,7 @@ impl Audit {
         if self.has(Difference::StatedRelations) {
             self.walked(query).map(|walked| walked.reach.clone())
         } else {
-            self.reach.of(query.subjects.iter().copied())
+            self.reach.reach(query.subjects.iter().copied())
         }
     }
 
@@ -127,7 +127,7 @@ impl Audit {
         let mut tally = if self.has(Difference::WholeCalls) {
             QuantityTally::default()
         } else {
-            QuantityTally::of_layout_5()
+            QuantityTally::for_layout_5()
         };
         entries.for_each(|entry| tally.add(&entry));
         WalkedReach {

@@ -60,10 +60,10 @@ pub(super) struct UnmatchedOutcome {
 }
 
 impl UnmatchedOutcome {
-    pub(super) fn of(entry: &LogEntry, outcome: &v1::ActionOutcome) -> Self {
+    pub(super) fn new(entry: &LogEntry, outcome: &v1::ActionOutcome) -> Self {
         Self {
-            cells: CallCells::of(entry),
-            quantities: Quantities::of_outcome(outcome),
+            cells: CallCells::from_entry(entry),
+            quantities: Quantities::from_outcome(outcome),
             is_of_self_test: false,
             shows_run: call::has_run(outcome),
             named: (
@@ -75,7 +75,7 @@ impl UnmatchedOutcome {
 }
 
 impl Relations {
-    pub(super) fn note_commitment(&mut self, entry: &LogEntry) {
+    pub(super) fn add_commitment(&mut self, entry: &LogEntry) {
         if matches!(entry.body, v1::entry_core::Body::StateCommitment(_)) {
             self.commitment = Some(entry.clone());
         }
@@ -91,15 +91,11 @@ impl Relations {
 
 impl Audit {
     /// Returns the further lists that its file has.
-    #[doc(hidden)]
-    #[must_use]
     pub fn lists(&self) -> &ProvenLists {
         &self.relations.lists
     }
 
     /// Returns the lists that its tables need beyond `lists`, the most important group first.
-    #[doc(hidden)]
-    #[must_use]
     pub fn missing_lists(&self, lists: &ProvenLists) -> Vec<Vec<MissingList>> {
         let mut of_calls = self.missing_for_late_outcomes(lists);
         of_calls.extend(self.missing_for_judgements(lists));
@@ -155,12 +151,12 @@ impl Audit {
         if is_within && stated.exceeded != 0 {
             relations
                 .excesses
-                .push((CallCells::of(entry), stated.clone()));
+                .push((CallCells::from_entry(entry), stated.clone()));
         }
         if is_within && stated.by_scope {
             relations
                 .scope_uses
-                .push((CallCells::of(entry), stated.approval_index));
+                .push((CallCells::from_entry(entry), stated.approval_index));
         }
     }
 
@@ -220,7 +216,7 @@ impl Audit {
         if is_of_self_test || call::has_built_in(entry, UNMATCHED_OUTCOME) {
             relations.unmatched.push(UnmatchedOutcome {
                 is_of_self_test,
-                ..UnmatchedOutcome::of(entry, outcome)
+                ..UnmatchedOutcome::new(entry, outcome)
             });
         }
     }
@@ -235,14 +231,14 @@ impl Audit {
                 .add_blocked_call_that_ran(call, ran.outcome, is_counted, &self.grants);
             self.relations
                 .judgements
-                .note_run_despite_block(call.first_report);
+                .mark_run_despite_block(call.first_report);
         }
     }
 
     /// Applies the judgements and walks the lists, once all entries are added.
     pub(super) fn resolve_relations(&mut self, mut lists: ProvenLists, blocked: &BlockedCalls) {
         if let Some(commitment) = self.relations.commitment.take() {
-            lists.note_commitment(&commitment);
+            lists.add_commitment(&commitment);
         }
 
         self.reconcile_targets(&lists);

@@ -145,7 +145,7 @@ impl Sessions {
                 index: entry.index,
                 detail: detail(entry)?,
                 quantities: (self.quantities)(call::event_body(entry)?),
-                content: Excerpt::of(entry, payloads),
+                content: Excerpt::from_entry(entry, payloads),
             })
         };
 
@@ -159,12 +159,12 @@ impl Sessions {
 
         Some(SampledAction {
             position,
-            call: CallCells::of(action),
-            arguments: Excerpt::of(action, payloads),
+            call: CallCells::from_entry(action),
+            arguments: Excerpt::from_entry(action, payloads),
             prompt: link(LinkName::Intent),
             credential: optional(action.credential_id()),
             token,
-            approval: optional(approvals.of_call(action).and_then(describe_approval)),
+            approval: optional(approvals.for_call(action).and_then(describe_approval)),
             outcome: link(LinkName::Outcome),
         })
     }
@@ -234,9 +234,10 @@ fn describe_approval(request: &v1::Approval) -> Option<String> {
 }
 
 impl Excerpt {
-    fn of(entry: &LogEntry, payloads: PayloadReader<'_>) -> Self {
+    fn from_entry(entry: &LogEntry, payloads: PayloadReader<'_>) -> Self {
         let content = entry.event.as_ref().and_then(|event| {
-            let with_kind = |commitment| Some((ContentKind::of(event, commitment)?, commitment));
+            let with_kind =
+                |commitment| Some((ContentKind::from_event(event, commitment)?, commitment));
             event.payloads.iter().find_map(with_kind)
         });
 

@@ -28,7 +28,7 @@ pub(super) struct Settings {
 impl Settings {
     /// Adds the next entry from the period, or from before it.
     pub(super) fn add(&mut self, entry: &LogEntry) {
-        let at = Moment::of(entry);
+        let at = Moment::from_entry(entry);
         match (&entry.body, action_of(entry)) {
             (Body::Genesis(genesis), _) => self.add_genesis(genesis, at),
             (_, Some(Action::RegisterOperator(it))) => {

@@ -127,7 +127,7 @@ pub(super) fn time(unix_ns: u64) -> String {
     if unix_ns == 0 {
         String::new()
     } else {
-        rfc3339::of_seconds(unix_ns / SECOND_NS)
+        rfc3339::format_seconds(unix_ns / SECOND_NS)
     }
 }
 

@@ -157,7 +157,7 @@ impl Default for TargetWalks {
 }
 
 impl TargetWalks {
-    fn note(&mut self, walk: Option<WalkResult>) {
+    fn add(&mut self, walk: Option<WalkResult>) {
         self.has_gap |= walk.as_ref().is_none_or(|it| it.gap().is_some());
         self.missing.extend(walk.map(|it| it.missing));
     }
@@ -265,11 +265,11 @@ impl Audit {
                 walks.reconciler.add(&entry);
             }
         }
-        walks.note(reports);
+        walks.add(reports);
 
         for lookup in Lookup::ALL {
             if let Some(query) = walks.reconciler.query(lookup, &self.query.tenant_id) {
-                walks.note(walk(v1::LineageQuestion {
+                walks.add(walk(v1::LineageQuestion {
                     from_unix_ns: 0,
                     to_index: horizon,
                     ..query
@@ -303,8 +303,8 @@ fn served_call(
     let body = call::event_body(&entry).filter(|_| call::outcome(&entry).is_none());
     Some(RanRow {
         call: Some(asked_by),
-        outcome: Moment::of(&entry),
+        outcome: Moment::from_entry(&entry),
         session: access.call_session.clone(),
-        tally: CallTally::of_totals(body.map(Quantities::of).unwrap_or_default().into()),
+        tally: CallTally::from_totals(body.map(Quantities::from_body).unwrap_or_default().into()),
     })
 }

@@ -36,7 +36,6 @@ pub struct ContentText {
 
 impl ContentText {
     /// Prepares the content of a payload. `intent` is the call that arguments belong to.
-    #[must_use]
     pub fn new(kind: ContentKind, intent: Option<&v1::ActionIntent>, stored: &[u8]) -> Self {
         let cut_from_bytes = content::cut_from(stored);
         let whole = String::from_utf8_lossy(stored);
@@ -79,7 +78,6 @@ impl ContentText {
     }
 
     /// Returns the intent in an event, for [`Self::new`].
-    #[must_use]
     pub fn intent_of(event: &v1::Event) -> Option<&v1::ActionIntent> {
         if let Some(Body::ActionIntent(intent)) = &event.body {
             Some(intent)
@@ -89,7 +87,6 @@ impl ContentText {
     }
 
     /// Says how the text differs from the original, as in "incomplete: cut from 70,000 bytes".
-    #[must_use]
     pub fn caveats(&self) -> Vec<String> {
         let cut = self
             .cut_from_bytes
@@ -103,7 +100,6 @@ impl ContentText {
     }
 
     /// Returns the beginning of the text, and the number of characters that it leaves out.
-    #[must_use]
     pub fn excerpt(&self, lines_max: usize, characters_max: usize) -> (&str, usize) {
         let text = self.text.trim_end_matches('\n');
         let by_lines = text
@@ -123,7 +119,6 @@ impl ContentText {
 }
 
 /// Says why a collector dropped a payload.
-#[must_use]
 pub fn dropped(payload: DroppedPayload) -> String {
     let why = match payload.reason {
         DropReason::QueueFull => "its queue was full",

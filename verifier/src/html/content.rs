@@ -22,10 +22,13 @@ pub(super) struct ContentRef {
 }
 
 impl ContentRef {
-    pub(super) fn of(entry: &LogEntry) -> Option<Self> {
+    pub(super) fn from_entry(entry: &LogEntry) -> Option<Self> {
         let event = entry.event.as_ref()?;
         let (kind, commitment) = event.payloads.iter().find_map(|commitment| {
-            Some((ContentKind::of(event, commitment)?, commitment.clone()))
+            Some((
+                ContentKind::from_event(event, commitment)?,
+                commitment.clone(),
+            ))
         })?;
         let intent = ContentText::intent_of(event).map(|intent| v1::ActionIntent {
             verb: intent.verb,
@@ -57,7 +60,7 @@ impl ContentRef {
         let note = |text: &str| format!("<span class=\"note\">{label}: {text}</span>");
         let cell = match (
             payloads.get(self.index, &self.commitment),
-            DroppedPayload::of(&self.commitment),
+            DroppedPayload::from_commitment(&self.commitment),
         ) {
             (Disclosure::Content(stored), _) => text(
                 label,

@@ -42,11 +42,11 @@ pub(super) struct Summary {
 
 /// Returns the section's title, escaped.
 pub(super) fn title(report: &Report, question: Option<&LineageQuery>) -> String {
-    let parts = question.map_or_else(|| of_facts(report), of_question);
+    let parts = question.map_or_else(|| facts_text(report), query_text);
     safe(&capitalised(&parts))
 }
 
-fn of_facts(report: &Report) -> String {
+fn facts_text(report: &Report) -> String {
     let named = |(fact, name): (&str, &str)| {
         let value = report
             .facts
@@ -65,7 +65,7 @@ fn of_facts(report: &Report) -> String {
     parts.join(", ")
 }
 
-fn of_question(query: &LineageQuery) -> String {
+fn query_text(query: &LineageQuery) -> String {
     let mut parts: Vec<String> = match query.starts.len() {
         0 => vec!["all entries in a range".to_owned()],
         rules if rules > KEYS_MAX && asks_for_rules(query) => {

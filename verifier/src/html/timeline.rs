@@ -75,7 +75,7 @@ impl Initiator {
 }
 
 impl TimelineRow {
-    pub(super) fn of(entry: &LogEntry) -> Self {
+    pub(super) fn from_entry(entry: &LogEntry) -> Self {
         let event = entry.event.as_ref();
         let attribution = event.and_then(|event| event.attribution.as_ref());
         let agent = attribution
@@ -115,7 +115,7 @@ impl TimelineRow {
                 .as_ref()
                 .filter(|_| !event.is_some_and(is_report))
                 .map_or(Verdict::Unspecified, v1::Decision::verdict),
-            state: State::of_entry(entry, None, 0),
+            state: State::from_entry(entry, None, 0),
             findings,
             rule_set: entry
                 .decision
@@ -128,8 +128,8 @@ impl TimelineRow {
             vantage: event.map_or("", |event| describe::vantage(event.vantage())),
             records: event
                 .and_then(|event| event.body.as_ref())
-                .map_or(0, |body| describe::Quantities::of(body).records),
-            content: Vec::from_iter(ContentRef::of(entry)),
+                .map_or(0, |body| describe::Quantities::from_body(body).records),
+            content: Vec::from_iter(ContentRef::from_entry(entry)),
         }
     }
 

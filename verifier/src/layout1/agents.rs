@@ -132,7 +132,7 @@ impl Agents {
     ) {
         let begins_in_time = query.from_unix_ns == 0 || review.from_unix_ns <= query.from_unix_ns;
         if begins_in_time && review.to_unix_ns >= query.to_unix_ns.max(query.from_unix_ns + 1) {
-            let signed = Signed::of(entry, &review.reason);
+            let signed = Signed::from_entry(entry, &review.reason);
             let agent = self.agents.entry(review.agent_id.clone()).or_default();
             agent.review = Some((review, signed));
         }

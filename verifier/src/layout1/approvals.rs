@@ -69,7 +69,7 @@ impl Approvals {
                     (it.session_id, it.action_digest),
                     it.intent_index,
                     decision,
-                    Signed::of(entry, &it.reason),
+                    Signed::from_entry(entry, &it.reason),
                 );
             }
             (Some(Action::WithdrawApproval(it)), _) => {
@@ -77,7 +77,7 @@ impl Approvals {
                     (it.session_id, it.action_digest),
                     it.intent_index,
                     WITHDRAWN,
-                    Signed::of(entry, &it.reason),
+                    Signed::from_entry(entry, &it.reason),
                 );
             }
             (_, Some(Body::ApprovalResolved(it))) => {
@@ -95,7 +95,7 @@ impl Approvals {
                     },
                     signed: Signed {
                         by,
-                        ..Signed::of(entry, &it.reason)
+                        ..Signed::from_entry(entry, &it.reason)
                     },
                     source: "collector",
                     ..Approval::requested_by(entry)
@@ -151,7 +151,7 @@ impl Approvals {
             Some(decided) => decided.clone(),
             None => {
                 let action = "requested before the period".to_owned();
-                Approval::of(Call {
+                Approval::from_request(Call {
                     index: request_index.to_string(),
                     session: key.0.clone(),
                     action,
@@ -237,7 +237,7 @@ impl Approvals {
 }
 
 impl Approval {
-    fn of(request: Call) -> Self {
+    fn from_request(request: Call) -> Self {
         let (rules, call, signed) = Default::default();
         Self {
             request,
@@ -267,7 +267,7 @@ impl Approval {
             requested_unix_ns: entry.committed_unix_ns,
             rules: deciding_rules(entry),
             call,
-            ..Self::of(Call::of(entry))
+            ..Self::from_request(Call::from_entry(entry))
         }
     }
 }

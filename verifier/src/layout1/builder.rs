@@ -56,7 +56,7 @@ impl AuditBuilder {
         Self {
             query: scope.query.clone().unwrap_or_default(),
             topics: if scope.pack {
-                Topic::of_pack().collect()
+                Topic::in_pack().collect()
             } else {
                 controls
                     .iter()
@@ -93,7 +93,7 @@ impl AuditBuilder {
     /// only support a proof or a table.
     pub(crate) fn add(&mut self, entry: &LogEntry, exact: &Bytes) -> bool {
         let (EntryKinds { tenant, kinds, .. }, placement) = (
-            EntryKinds::of(entry, exact),
+            EntryKinds::from_entry(entry, exact),
             self.proof.placement(entry, &self.query),
         );
         if let (Body::Genesis(genesis), None) = (&entry.body, &self.ledger) {

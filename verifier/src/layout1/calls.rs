@@ -58,7 +58,7 @@ impl Calls {
                 person,
                 session,
                 action,
-            } = Call::of(entry);
+            } = Call::from_entry(entry);
             self.refusals.push([
                 index,
                 committed,
@@ -87,7 +87,7 @@ impl Calls {
                     person,
                     session,
                     action,
-                } = Call::of(entry);
+                } = Call::from_entry(entry);
                 let (rule, severity, kind) = (
                     finding.rule_id.clone(),
                     words(finding.severity().label()),

@@ -17,7 +17,7 @@ pub(super) struct Link<'a> {
 
 impl<'a> Chain<'a> {
     /// Finds the links of an action among the entries of its session, and of the sessions above it.
-    pub(super) fn of(entries: &'a [LogEntry], action: &LogEntry) -> Self {
+    pub(super) fn from_entries(entries: &'a [LogEntry], action: &LogEntry) -> Self {
         Self {
             prompt: prompt(entries, action),
             credential: credential(entries, action),

@@ -36,7 +36,7 @@ impl Changes {
         else {
             return;
         };
-        let Signed { by, reason, .. } = Signed::of(entry, reason);
+        let Signed { by, reason, .. } = Signed::from_entry(entry, reason);
         let change = match &entry.body {
             Body::ErasureDeferred(deferred) => {
                 format!("erasure blocked by hold {}", deferred.hold_id)

@@ -119,7 +119,7 @@ impl Topic {
     ];
 
     /// Returns the topics of an audit pack, which counts the events instead of holding each.
-    pub(super) fn of_pack() -> impl Iterator<Item = Self> {
+    pub(super) fn in_pack() -> impl Iterator<Item = Self> {
         Self::ALL
             .into_iter()
             .map(|(_, topic)| topic)

@@ -31,7 +31,7 @@ pub(super) fn excerpt(entry: &LogEntry, payloads: PayloadReader<'_>) -> Option<S
     let (kind, commitment) = event
         .payloads
         .iter()
-        .find_map(|commitment| Some((ContentKind::of(event, commitment)?, commitment)))?;
+        .find_map(|commitment| Some((ContentKind::from_event(event, commitment)?, commitment)))?;
     let stored = match payloads(entry.index, commitment) {
         Disclosure::Content(stored) => stored,
         Disclosure::ErasedBy(by) => return Some(format!("[erased by entry {by}]")),

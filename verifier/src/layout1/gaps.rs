@@ -150,7 +150,7 @@ impl Gaps {
                     .push(gap(GapKind::Lost, collector, None, lost_batches(report)));
             }
             (_, Some((event, EventBody::ActionIntent(_)))) => {
-                self.last_call = Some((event.event_id.clone(), Call::of(entry).action))
+                self.last_call = Some((event.event_id.clone(), Call::from_entry(entry).action))
             }
             (_, Some((event, EventBody::PolicyDecision(outside))))
                 if outside.engine == "proofline-relay" && outside.policy_id == "when_away" =>

@@ -32,7 +32,7 @@ pub(crate) fn bounds(query: &v1::TenantQuery) -> String {
         if unix_ns.is_multiple_of(1_000_000_000) {
             time(unix_ns)
         } else {
-            crate::rfc3339::of_nanoseconds(unix_ns)
+            crate::rfc3339::format_nanoseconds(unix_ns)
         }
     };
     let bounds = [

@@ -87,7 +87,7 @@ impl Responses {
                 ),
             ) => {
                 self.commands
-                    .insert(entry.index.0, Signed::of(entry, &reason));
+                    .insert(entry.index.0, Signed::from_entry(entry, &reason));
             }
             (Body::Containment(change), _) => {
                 let command = self.commands.get(&change.cause_index).cloned();
@@ -113,7 +113,7 @@ impl Responses {
                     ContainmentChange::Released => {
                         row.release = command.unwrap_or_else(|| Signed {
                             index: Some(change.cause_index),
-                            ..Signed::of(entry, &change.reason)
+                            ..Signed::from_entry(entry, &change.reason)
                         });
                     }
                     ContainmentChange::Began
@@ -134,8 +134,11 @@ impl Responses {
                     .entry(opening.incident_id.clone())
                     .or_default();
                 incident.containments.extend(&opening.containment_ids);
-                (incident.opening, incident.opened, incident.stage) =
-                    (opening, Signed::of(entry, ""), IncidentStage::Opened);
+                (incident.opening, incident.opened, incident.stage) = (
+                    opening,
+                    Signed::from_entry(entry, ""),
+                    IncidentStage::Opened,
+                );
             }
             Some(Action::AdvanceIncident(step)) => {
                 let incident = self.incidents.entry(step.incident_id.clone()).or_default();
@@ -144,8 +147,10 @@ impl Responses {
                 if step.stage() == IncidentStage::Contained {
                     incident.contained_unix_ns = entry.committed_unix_ns;
                 } else if step.stage() == IncidentStage::Closed {
-                    (incident.closed, incident.was_closed_before) =
-                        (Signed::of(entry, ""), placement == Placement::Before);
+                    (incident.closed, incident.was_closed_before) = (
+                        Signed::from_entry(entry, ""),
+                        placement == Placement::Before,
+                    );
                 }
             }
             _ => (),

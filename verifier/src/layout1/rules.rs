@@ -84,7 +84,7 @@ impl RuleHistory {
         let change = describe_change(self.current.as_ref(), &set);
         self.current = Some(set);
         if placement == Placement::Within {
-            self.note_current(Some(entry.committed_unix_ns));
+            self.mark_current(Some(entry.committed_unix_ns));
         }
         change
     }
@@ -93,11 +93,11 @@ impl RuleHistory {
     /// the period's rules are read.
     pub(super) fn begin_period(&mut self) {
         if !std::mem::replace(&mut self.has_begun, true) {
-            self.note_current(None);
+            self.mark_current(None);
         }
     }
 
-    fn note_current(&mut self, since: Option<u64>) {
+    fn mark_current(&mut self, since: Option<u64>) {
         let rules = self.current.as_ref().map(|set| set.rules.as_ref());
         self.has_unknown |= rules == Some(None);
         self.in_period

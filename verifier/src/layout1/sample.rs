@@ -116,7 +116,7 @@ impl Sessions {
             prompt,
             credential,
             outcome,
-        } = Chain::of(&entries, action);
+        } = Chain::from_entries(&entries, action);
         linked.extend(prompt.as_ref().map(|link| link.entry.index));
         linked.push(index);
         linked.extend(outcome.as_ref().map(|link| link.entry.index));
@@ -133,7 +133,7 @@ impl Sessions {
             person,
             session,
             action: description,
-        } = Call::of(action);
+        } = Call::from_entry(action);
         Some([
             position.to_string(),
             index,
@@ -187,7 +187,7 @@ fn approval(entries: &[LogEntry], action: &LogEntry) -> Option<String> {
         .filter(|entry| (entry.index < action.index) == is_used)
         .filter_map(|entry| match action_of(entry)? {
             Action::ResolveApproval(it) if it.action_digest == digest => {
-                Some((it.verdict(), Signed::of(entry, &it.reason)))
+                Some((it.verdict(), Signed::from_entry(entry, &it.reason)))
             }
             _ => None,
         });

@@ -105,7 +105,7 @@ pub(super) fn time(unix_ns: u64) -> String {
     if unix_ns == 0 {
         String::new()
     } else {
-        rfc3339::of_seconds(unix_ns / SECOND_NS)
+        rfc3339::format_seconds(unix_ns / SECOND_NS)
     }
 }
 
@@ -143,7 +143,7 @@ pub(super) struct Signed {
 }
 
 impl Signed {
-    pub(super) fn of(entry: &LogEntry, reason: &str) -> Self {
+    pub(super) fn from_entry(entry: &LogEntry, reason: &str) -> Self {
         let signatures = signed_command(entry)
             .into_iter()
             .flat_map(|command| &command.signatures);
@@ -170,7 +170,7 @@ pub(super) struct Call {
 }
 
 impl Call {
-    pub(super) fn of(entry: &LogEntry) -> Self {
+    pub(super) fn from_entry(entry: &LogEntry) -> Self {
         let initiator = entry
             .event
             .as_ref()

@@ -47,7 +47,6 @@ pub enum AccessFinding {
 
 impl Uses {
     /// Returns the number of calls that ran.
-    #[must_use]
     pub fn ran(&self) -> u64 {
         self.granted
             .saturating_add(self.ungranted)
@@ -55,7 +54,6 @@ impl Uses {
     }
 
     /// Returns the worst that is true of a call.
-    #[must_use]
     pub fn finding(&self) -> AccessFinding {
         match (self.ungranted, self.unjudged, self.granted) {
             (0, 0, 0) => AccessFinding::NotUsed,
@@ -104,8 +102,7 @@ pub struct AgentAccess {
 
 impl AgentAccess {
     /// Reviews an agent from all of its entries in a period.
-    #[must_use]
-    pub fn of_entries<'a>(
+    pub fn from_entries<'a>(
         entries: impl IntoIterator<Item = &'a LogEntry>,
         grants: &Grants,
     ) -> Self {
@@ -129,7 +126,7 @@ impl AgentAccess {
             };
 
             let call = Recount {
-                at: Moment::of(entry),
+                at: Moment::from_entry(entry),
                 activity,
                 class,
                 ran_despite_block: false,
@@ -156,7 +153,9 @@ impl AgentAccess {
         let uses = self.uses_of(tool, purpose);
 
         let count = match by_tool {
-            _ if Fate::of_class(class) != Fate::Ran && !call.ran_despite_block => &mut uses.blocked,
+            _ if Fate::from_class(class) != Fate::Ran && !call.ran_despite_block => {
+                &mut uses.blocked
+            }
             Granted::Yes if uses.granted > 0 => &mut uses.granted,
             Granted::No if uses.ungranted > 0 => &mut uses.ungranted,
             Granted::Yes | Granted::No | Granted::Unknown => &mut uses.unjudged,
@@ -185,7 +184,7 @@ impl AgentAccess {
     /// Adds calls of one activity.
     pub fn add_calls(&mut self, activity: Activity<'_>, calls: &EventRun, grants: &Grants) {
         let uses = self.uses_of(activity.tool, activity.purpose);
-        if Fate::of_class(activity.class) == Fate::Ran {
+        if Fate::from_class(activity.class) == Fate::Ran {
             uses.add(
                 calls,
                 grants.judge_tool(activity.purpose, activity.tool, calls),
@@ -214,7 +213,6 @@ impl AgentAccess {
     }
 
     /// Returns the tools that its purposes grant by name at a moment, each with those purposes.
-    #[must_use]
     pub fn granted_tools<'a>(
         &self,
         grants: &'a Grants,
@@ -233,7 +231,6 @@ impl AgentAccess {
     }
 
     /// Returns the tools that it is granted at a moment, and has not used.
-    #[must_use]
     pub fn unused_tools(&self, grants: &Grants, at: Moment) -> BTreeSet<String> {
         let is_unused = |tool: &&str| self.tools.get(*tool).is_none_or(|uses| uses.ran() == 0);
         let granted = self.granted_tools(grants, at).into_keys();
@@ -241,7 +238,6 @@ impl AgentAccess {
     }
 
     /// Returns the URIs and prefixes that it is granted at a moment, and has not used.
-    #[must_use]
     pub fn unused_resources(&self, grants: &Grants, at: Moment) -> BTreeSet<String> {
         self.declarations(grants, at)
             .flat_map(|declaration| &declaration.allowed_resources)
@@ -275,7 +271,7 @@ impl AgentAccess {
         let Some(intent) = call::intent(entry) else {
             return;
         };
-        let at = Moment::of(entry);
+        let at = Moment::from_entry(entry);
         let purpose = entry.purpose_ids().next().unwrap_or("");
         let tier = intent.tool.as_ref().map(v1::Tool::tier).unwrap_or_default();
 

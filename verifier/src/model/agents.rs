@@ -41,14 +41,12 @@ pub struct Agent {
 
 impl Agent {
     /// Returns the number of its calls.
-    #[must_use]
     pub fn actions(&self) -> u64 {
         self.calls.values().copied().fold(0, u64::saturating_add)
     }
 
     /// Returns the sign-off that covers all of its calls. None covers a call after it, or after the
     /// period that it names.
-    #[must_use]
     pub fn sign_off(&self) -> Option<&SignOff> {
         self.last_sign_off.as_ref().filter(|sign_off| {
             self.last_call.is_none_or(|call| {
@@ -58,7 +56,6 @@ impl Agent {
     }
 
     /// Returns whether it needs an access review for the period.
-    #[must_use]
     pub fn needs_review(&self) -> bool {
         self.state != Some(AgentState::Decommissioned) || self.last_event.is_some()
     }
@@ -90,7 +87,7 @@ impl Agents {
     /// Adds a sign-off, if the period that it names holds that of the query, which begins at
     /// `start_ns` unless it names a time.
     pub fn add_sign_off(&mut self, entry: &LogEntry, query: &v1::TenantQuery, start_ns: u64) {
-        let signed = v1::OperatorDecision::of(entry.index.0, entry.committed_unix_ns, &entry.body);
+        let signed = v1::OperatorDecision::new(entry.index.0, entry.committed_unix_ns, &entry.body);
         let (Some(Action::SignOffReview(review)), Some(signed)) = (action_of(entry), signed) else {
             return;
         };

@@ -72,7 +72,6 @@ pub enum ApprovalFate {
 
 impl ApprovalState {
     /// Returns the state of a request at a time: a pending one expires with time alone.
-    #[must_use]
     pub fn at(request: &v1::Approval, now_ns: u64) -> Self {
         let waited_ns = now_ns.saturating_sub(request.asked_unix_ns);
         // Nodes of earlier releases do not report when the event happened.
@@ -122,7 +121,6 @@ impl ApprovalState {
 
 impl ApprovalFate {
     /// Returns what had become of a request at a time.
-    #[must_use]
     pub fn at(request: &v1::Approval, now_ns: u64) -> Self {
         match ApprovalState::at(request, now_ns).fate() {
             Self::Used | Self::Unused if request.confirmation => Self::Confirmed,
@@ -146,8 +144,7 @@ pub enum ApprovalAnswer {
 
 impl ApprovalAnswer {
     /// Returns the entry of the request that a command answers, and the answer.
-    #[must_use]
-    pub fn of(command: &Action) -> Option<(u64, Self)> {
+    pub fn from_command(command: &Action) -> Option<(u64, Self)> {
         match command {
             Action::ResolveApproval(answer) if answer.confirmation => {
                 Some((answer.intent_index, Self::Confirmed))
@@ -162,7 +159,6 @@ impl ApprovalAnswer {
     }
 
     /// Returns the answer as one word.
-    #[must_use]
     pub fn label(self) -> &'static str {
         match self {
             Self::Approved => "approved",
@@ -233,7 +229,7 @@ impl Approvals {
                 record_answer(self.withdrawn(key, answer.intent_index), entry);
             }
             (_, Some(Body::ApprovalResolved(claim))) => self.claims.push(ApprovalClaim {
-                at: Moment::of(entry),
+                at: Moment::from_entry(entry),
                 agent: entry.agent_id().to_owned(),
                 session: call::session_id(entry).to_owned(),
                 claim: claim.clone(),
@@ -276,8 +272,7 @@ impl Approvals {
     }
 
     /// Returns the request that a call made, repeated or used.
-    #[must_use]
-    pub fn of_call(&self, entry: &LogEntry) -> Option<&v1::Approval> {
+    pub fn for_call(&self, entry: &LogEntry) -> Option<&v1::Approval> {
         let digest = &entry.decision.as_ref()?.action_digest;
         let stated = call::relations(entry).map(|it| it.approval_index);
         self.requests.iter().rfind(|request| {
@@ -297,7 +292,7 @@ impl Approvals {
         let person = attribution.and_then(|attribution| attribution.initiator.as_ref());
 
         self.confirmations.push(AgentConfirmation {
-            at: Moment::of(outcome),
+            at: Moment::from_entry(outcome),
             agent: outcome.agent_id().to_owned(),
             person: person.map_or("", |person| &person.subject).to_owned(),
             session: call::session_id(outcome).to_owned(),
@@ -454,7 +449,7 @@ impl Approvals {
 
 /// Notes the answer or the withdrawal in an entry.
 pub(crate) fn record_answer(request: &mut v1::Approval, entry: &LogEntry) {
-    let signed = v1::OperatorDecision::of(entry.index.0, entry.committed_unix_ns, &entry.body);
+    let signed = v1::OperatorDecision::new(entry.index.0, entry.committed_unix_ns, &entry.body);
     if let Some(Action::ResolveApproval(answer)) = action_of(entry) {
         request.verdict = answer.verdict;
         request.expires_unix_ns = answer.expires_unix_ns;

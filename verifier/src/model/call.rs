@@ -9,13 +9,11 @@ use proofline_proto::v1::{self, FindingKind, Verdict, event::Body};
 pub use self::released::{BlockedCall, BlockedCalls, RanDespiteBlock};
 
 /// Returns the body of an entry that is an event.
-#[must_use]
 pub fn event_body(entry: &LogEntry) -> Option<&Body> {
     entry.event.as_ref()?.body.as_ref()
 }
 
 /// Returns the intent of an entry that reports a call.
-#[must_use]
 pub fn intent(entry: &LogEntry) -> Option<&v1::ActionIntent> {
     match event_body(entry)? {
         Body::ActionIntent(intent) => Some(intent),
@@ -24,7 +22,6 @@ pub fn intent(entry: &LogEntry) -> Option<&v1::ActionIntent> {
 }
 
 /// Returns the outcome that an entry reports.
-#[must_use]
 pub fn outcome(entry: &LogEntry) -> Option<&v1::ActionOutcome> {
     match event_body(entry)? {
         Body::ActionOutcome(outcome) => Some(outcome),
@@ -33,32 +30,27 @@ pub fn outcome(entry: &LogEntry) -> Option<&v1::ActionOutcome> {
 }
 
 /// Returns the id of an entry's session; empty if it has none.
-#[must_use]
 pub fn session_id(entry: &LogEntry) -> &str {
     entry.session.as_ref().map_or("", |place| &place.session_id)
 }
 
 /// Returns the name of a call's tool; empty if it names none.
-#[must_use]
 pub fn tool_name(intent: &v1::ActionIntent) -> &str {
     intent.tool.as_ref().map_or("", |tool| &tool.name)
 }
 
 /// Returns the model that an event's agent reported; empty if it named none.
-#[must_use]
 pub fn model(entry: &LogEntry) -> &str {
     let agent = entry.event.as_ref().and_then(v1::Event::agent);
     agent.map_or("", |it| &it.model_name)
 }
 
 /// Returns the index of the first report of what an entry reports.
-#[must_use]
 pub fn first_report(entry: &LogEntry) -> u64 {
     entry.same_call_as().unwrap_or(entry.index).0
 }
 
 /// Returns the ledger's verdict; unspecified for history, and for what is no event.
-#[must_use]
 pub fn verdict(entry: &LogEntry) -> Verdict {
     let decision = entry.decision.as_ref();
     decision.map_or(Verdict::Unspecified, v1::Decision::verdict)
@@ -66,20 +58,17 @@ pub fn verdict(entry: &LogEntry) -> Verdict {
 
 /// Returns whether the ledger judged an entry, and neither allowed it nor left it to a confirmation
 /// in the agent.
-#[must_use]
 pub fn is_blocked(entry: &LogEntry) -> bool {
     !matches!(verdict(entry), Verdict::Allow | Verdict::Unspecified) && !awaits_confirmation(entry)
 }
 
 /// Returns whether the ledger did not allow an event that had yet to happen. A verdict on a call
 /// that was reported afterwards blocked nothing.
-#[must_use]
 pub fn was_blocked(entry: &LogEntry) -> bool {
     is_blocked(entry) && !entry.event.as_ref().is_some_and(is_unasked)
 }
 
 /// Returns whether the ledger left it to a call's agent to ask its own user.
-#[must_use]
 pub fn awaits_confirmation(entry: &LogEntry) -> bool {
     entry
         .decision
@@ -88,7 +77,6 @@ pub fn awaits_confirmation(entry: &LogEntry) -> bool {
 }
 
 /// Returns whether the ledger made a built-in finding on an entry.
-#[must_use]
 pub fn has_built_in(entry: &LogEntry, id: &str) -> bool {
     entry
         .decision
@@ -97,27 +85,23 @@ pub fn has_built_in(entry: &LogEntry, id: &str) -> bool {
 }
 
 /// Returns the access token that a call was granted, and the access that it gives.
-#[must_use]
 pub fn token(entry: &LogEntry) -> Option<(&v1::TokenGrant, &v1::TokenRequest)> {
     let grant = entry.decision.as_ref()?.granted_token()?;
     Some((grant, entry.event.as_ref()?.token_request.as_ref()?))
 }
 
 /// Returns the ids of a call's credentials: its own or its session's, and its access token.
-#[doc(hidden)]
 pub fn credentials(entry: &LogEntry) -> impl Iterator<Item = &str> {
     let granted = token(entry).map(|(grant, _)| grant.token_id.as_str());
     entry.credential_id().into_iter().chain(granted)
 }
 
 /// Returns whether an entry only tested the rules. It is no call.
-#[must_use]
 pub fn is_self_test(entry: &LogEntry) -> bool {
     has_built_in(entry, SELF_TEST)
 }
 
 /// Returns whether an entry is a report that contradicts its session, and so says nothing about that.
-#[must_use]
 pub fn is_mismatch(entry: &LogEntry) -> bool {
     entry
         .decision
@@ -126,7 +110,6 @@ pub fn is_mismatch(entry: &LogEntry) -> bool {
 }
 
 /// Returns what became of a call, if the entry is its first report. Only those count as actions.
-#[must_use]
 pub fn class(entry: &LogEntry) -> Option<ActivityClass> {
     intent(entry).filter(|_| entry.same_call_as().is_none() && !is_self_test(entry))?;
 
@@ -142,7 +125,6 @@ pub fn class(entry: &LogEntry) -> Option<ActivityClass> {
 
 /// Returns whether an outcome shows that its call ran: it succeeded, its program gave an exit code,
 /// or it touched records or money.
-#[must_use]
 pub fn has_run(outcome: &v1::ActionOutcome) -> bool {
     let is_cancelled = outcome.status() == v1::OutcomeStatus::Cancelled;
     shows_run(
@@ -156,8 +138,6 @@ pub fn has_run(outcome: &v1::ActionOutcome) -> bool {
 }
 
 /// Ranks the outcomes of a call. The first one of the highest rank says how the call ended.
-#[doc(hidden)]
-#[must_use]
 pub fn outcome_rank(outcome: &v1::ActionOutcome) -> u8 {
     let state = proofline_proto::relayed::state_after(outcome);
     match state {
@@ -180,13 +160,11 @@ fn shows_run(outcome: &v1::ActionOutcome, amount_minor: u64) -> bool {
 }
 
 /// Returns how the ledger related an event to earlier ones; `None` before apply version 5.
-#[must_use]
 pub fn relations(entry: &LogEntry) -> Option<&v1::Relations> {
     entry.decision.as_ref()?.relations.as_ref()
 }
 
 /// Returns the first report of the call that an event ends, if its decision states that.
-#[must_use]
 pub fn ended_call(entry: &LogEntry) -> Option<u64> {
     relations(entry)
         .map(|it| it.call_index)

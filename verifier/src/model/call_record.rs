@@ -31,7 +31,6 @@ pub struct CallHead {
 
 impl CallHead {
     /// Returns `None` unless the entry is an intent.
-    #[must_use]
     pub fn new(entry: &LogEntry) -> Option<Self> {
         let intent = call::intent(entry)?;
         let person = entry
@@ -59,7 +58,6 @@ impl CallHead {
     }
 
     /// Returns the resources that it asks for, and then those that only the call's results name.
-    #[must_use]
     pub fn with_results(&self, call: &Call) -> Vec<String> {
         distinct(
             self.resources
@@ -117,7 +115,6 @@ impl CallRecord<'_> {
     ];
 
     /// Returns a cell for each column; `None` if the call lacks a first report.
-    #[must_use]
     pub fn cells(&self) -> Option<[String; 27]> {
         let Self { head, call, .. } = *self;
         let (first, strictest) = (call.first_reports().next()?, call.strictest()?);
@@ -155,7 +152,7 @@ impl CallRecord<'_> {
             optional(call.run_despite_block().map(|it| it.index)),
             totals.records.to_string(),
             paid(&totals),
-            State::of_call(call, self.now_ns).to_string(),
+            State::from_call(call, self.now_ns).to_string(),
             head.issuer.clone(),
             first.server.clone(),
             head.tool.clone(),
@@ -185,7 +182,6 @@ impl CallRecord<'_> {
 }
 
 /// Formats an amount, as in `12.00 EUR`. Empty for 0.
-#[must_use]
 pub fn money(minor: u64, currency: Option<Currency>) -> String {
     match currency {
         _ if minor == 0 => String::new(),
@@ -195,7 +191,6 @@ pub fn money(minor: u64, currency: Option<Currency>) -> String {
 }
 
 /// Formats the money of each currency.
-#[must_use]
 pub fn paid(totals: &Totals) -> String {
     Vec::from_iter(
         totals
@@ -233,7 +228,7 @@ fn approval(approval: Approval<'_>) -> String {
 }
 
 fn time(unix_ns: u64) -> String {
-    optional((unix_ns != 0).then(|| rfc3339::of_seconds(unix_ns / SECOND_NS)))
+    optional((unix_ns != 0).then(|| rfc3339::format_seconds(unix_ns / SECOND_NS)))
 }
 
 fn optional(value: Option<impl ToString>) -> String {

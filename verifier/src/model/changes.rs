@@ -24,7 +24,7 @@ pub struct ChangeHistory(BTreeMap<(&'static str, Vec<String>), Fields>);
 impl ChangeHistory {
     /// Adds the next command. Returns the fields that it sets, and those that it resets.
     pub fn add(&mut self, action: &Action) -> Vec<FieldChange> {
-        let fields = Fields::of(action);
+        let fields = Fields::from_action(action);
         let before =
             replaced_by(action).and_then(|key| self.0.insert((action.name(), key), fields.clone()));
 

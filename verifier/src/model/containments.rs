@@ -46,7 +46,6 @@ pub fn fold_containment(
 
 /// Returns the containment whose release ended all of them, and with them the period of their reach.
 /// `None` while one is in force.
-#[must_use]
 pub fn last_release<'a>(
     containments: impl IntoIterator<Item = &'a v1::ContainmentSummary>,
 ) -> Option<&'a v1::ContainmentSummary> {
@@ -70,13 +69,11 @@ pub struct Containment {
 
 impl Containment {
     /// Returns whether a rule began it.
-    #[must_use]
     pub fn is_by_rule(&self) -> bool {
         self.summary.order.is_none() && self.summary.reason.starts_with("rule ")
     }
 
     /// Returns what it was ordered for. Its other targets were only seen with that.
-    #[must_use]
     pub fn subject(&self) -> Option<&v1::Target> {
         self.began.and(self.summary.targets.first())
     }
@@ -92,8 +89,8 @@ pub struct Containments {
 impl Containments {
     /// Adds the next entry.
     pub fn add(&mut self, entry: &LogEntry) {
-        let at = Moment::of(entry);
-        let command = v1::OperatorDecision::of(at.index, at.unix_ns, &entry.body);
+        let at = Moment::from_entry(entry);
+        let command = v1::OperatorDecision::new(at.index, at.unix_ns, &entry.body);
         self.last_command = command.or(self.last_command.take());
         let Body::Containment(change) = &entry.body else {
             return;
@@ -114,7 +111,6 @@ impl Containments {
     }
 
     /// Returns one by its id.
-    #[must_use]
     pub fn get(&self, id: u64) -> Option<&Containment> {
         self.by_id.get(&id)
     }

@@ -52,8 +52,7 @@ pub struct Dating {
 
 impl Dating {
     /// Dates entries by the earliest attestation that covers each.
-    #[must_use]
-    pub fn of(mut entries: Vec<EventRun>, attestations: &[Attestation]) -> Self {
+    pub fn new(mut entries: Vec<EventRun>, attestations: &[Attestation]) -> Self {
         entries.sort_by_key(|run| (run.last, run.first));
         let mut by_time: Vec<_> = attestations.iter().collect();
         by_time.sort_by_key(|attestation| attestation.unix_ns);
@@ -77,7 +76,6 @@ impl Dating {
     }
 
     /// Returns whether some entry has no attestation.
-    #[must_use]
     pub fn has_unstamped(&self) -> bool {
         self.suspect
             .iter()
@@ -156,7 +154,7 @@ mod tests {
         });
         let stamps = [stamp(6, 80), stamp(2, 12), stamp(1, 40), stamp(5, 51)];
 
-        let dating = Dating::of(entries.collect(), &stamps);
+        let dating = Dating::new(entries.collect(), &stamps);
         let suspect: Vec<_> = dating
             .suspect
             .iter()

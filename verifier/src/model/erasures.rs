@@ -56,7 +56,7 @@ pub struct ErasureRequests(pub Vec<ErasureRequest>);
 impl ErasureRequests {
     /// Adds the tenant's next entry.
     pub fn add(&mut self, entry: &LogEntry) {
-        let at = Moment::of(entry);
+        let at = Moment::from_entry(entry);
         match (&entry.body, action_of(entry)) {
             (Body::ErasureDeferred(deferred), Some(action)) => {
                 let is_standing = action.is_standing_erasure();
@@ -150,7 +150,6 @@ fn follows_loss(genesis: &v1::Genesis) -> bool {
 
 impl ErasureRequest {
     /// Says what has to happen next.
-    #[must_use]
     pub fn next_step(&self) -> String {
         match self.hold_released {
             None if self.is_standing => {

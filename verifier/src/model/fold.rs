@@ -78,7 +78,7 @@ impl<'a> FromIterator<&'a LogEntry> for Calls {
 impl Calls {
     /// Adds an entry. One that is no part of a call changes nothing.
     pub fn add(&mut self, entry: &LogEntry) {
-        if let Some((session, part)) = Part::of(entry) {
+        if let Some((session, part)) = Part::from_entry(entry) {
             self.add_part(&session, part);
         }
     }
@@ -106,14 +106,12 @@ impl Calls {
     }
 
     /// Returns the attempt that a report or an end belongs to, or that has this first report.
-    #[must_use]
     pub fn attempt_of(&self, index: u64) -> Option<&Call> {
         let first = AttemptKey::FirstReport(index);
         self.attempts.get(self.keys.get(&index).unwrap_or(&first))
     }
 
     /// Returns whether a part continues a call of which a report was added.
-    #[must_use]
     pub fn has_report_for(&self, session: &str, part: &Part) -> bool {
         let has = |index| {
             self.attempt_of(index)

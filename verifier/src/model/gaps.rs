@@ -74,7 +74,7 @@ impl Gap {
         }
     }
 
-    fn of_all_agents(kind: GapKind, from_unix_ns: u64, to_unix_ns: u64) -> Self {
+    fn for_all_agents(kind: GapKind, from_unix_ns: u64, to_unix_ns: u64) -> Self {
         Self::new(kind, "all agents".to_owned(), from_unix_ns, to_unix_ns)
     }
 }
@@ -161,7 +161,7 @@ impl Gaps {
 
     /// Adds a time without any rule.
     pub fn add_time_without_rules(&mut self, from_unix_ns: u64, to_unix_ns: u64) {
-        self.gaps.push(Gap::of_all_agents(
+        self.gaps.push(Gap::for_all_agents(
             GapKind::NoRules,
             from_unix_ns,
             to_unix_ns,
@@ -170,7 +170,7 @@ impl Gaps {
 
     /// Adds the part of the period that precedes the ledger.
     pub fn add_time_before_ledger(&mut self, from_unix_ns: u64, to_unix_ns: u64) {
-        self.gaps.push(Gap::of_all_agents(
+        self.gaps.push(Gap::for_all_agents(
             GapKind::NotFounded,
             from_unix_ns,
             to_unix_ns,
@@ -220,14 +220,12 @@ impl Gaps {
     }
 
     /// Returns whether a record shows every silence: none fits among events that it only counts.
-    #[must_use]
     pub fn shows_silences(context: &RecordContext) -> bool {
         let mut runs = context.events.iter();
         runs.all(|run| run.last.unix_ns.saturating_sub(run.first.unix_ns) <= SILENCE_NS)
     }
 
     /// Returns the gaps, the gravest kind first.
-    #[must_use]
     pub fn into_sorted(mut self) -> Vec<Gap> {
         self.gaps.sort_by_key(|gap| gap.kind);
         self.gaps
@@ -243,7 +241,7 @@ impl Gaps {
             .zip(starts.chain([context.end]))
         {
             if to.unix_ns.saturating_sub(from.unix_ns) > SILENCE_NS {
-                self.gaps.push(Gap::of_all_agents(
+                self.gaps.push(Gap::for_all_agents(
                     GapKind::Silence,
                     from.unix_ns,
                     to.unix_ns,

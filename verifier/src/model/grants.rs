@@ -26,7 +26,6 @@ pub struct Grants {
 
 impl Grants {
     /// Begins with declarations that are not known.
-    #[must_use]
     pub fn unknown() -> Self {
         Self {
             lacks_history: true,
@@ -35,7 +34,6 @@ impl Grants {
     }
 
     /// Takes today's declarations as if they had always been in force.
-    #[must_use]
     pub fn unchanged(declared: &[v1::DeclarePurpose]) -> Self {
         let always =
             |purpose: &v1::DeclarePurpose| (purpose.purpose_id.clone(), vec![(0, purpose.clone())]);
@@ -54,7 +52,6 @@ impl Grants {
     }
 
     /// Returns the newest declaration of a purpose at an index, also if it has expired.
-    #[must_use]
     pub fn declaration(&self, purpose: &str, index: u64) -> Option<&v1::DeclarePurpose> {
         let history = self.history.get(purpose)?;
         let (_, newest) = history.iter().rfind(|(from, _)| *from <= index)?;
@@ -62,14 +59,12 @@ impl Grants {
     }
 
     /// Returns the declaration that granted something at a moment.
-    #[must_use]
     pub fn in_force(&self, purpose: &str, at: Moment) -> Option<&v1::DeclarePurpose> {
         self.declaration(purpose, at.index)
             .filter(|declaration| !has_expired(declaration, at))
     }
 
     /// Judges calls of a tool under a purpose.
-    #[must_use]
     pub fn judge_tool(&self, purpose: &str, tool: &str, calls: &EventRun) -> Granted {
         self.judge(purpose, calls, |declaration| {
             let allowed = &declaration.allowed_tools;
@@ -78,7 +73,6 @@ impl Grants {
     }
 
     /// Judges the use of a resource under a purpose.
-    #[must_use]
     pub fn judge_resource(&self, purpose: &str, uri: &str, at: Moment) -> Granted {
         self.judge(purpose, &EventRun::single(at), |declaration| {
             let allowed = &declaration.allowed_resources;

@@ -61,7 +61,6 @@ pub fn stages(
 
 /// Returns how long an incident was uncontained: until it was marked contained, or else until
 /// `now_ns`. `None` if its opening is not known.
-#[must_use]
 pub fn uncontained_ns(incident: &v1::IncidentSummary, now_ns: u64) -> Option<u64> {
     let time_of = |stage| {
         let step = incident.steps.iter().find(|step| step.stage() == stage)?;
@@ -83,7 +82,6 @@ pub struct Incident {
 
 impl Incident {
     /// Returns the step that reached a stage.
-    #[must_use]
     pub fn step(&self, stage: IncidentStage) -> Option<&v1::IncidentStep> {
         self.summary.steps.iter().find(|step| step.stage() == stage)
     }
@@ -103,7 +101,7 @@ impl Incident {
             note,
         });
 
-        let signed = v1::OperatorDecision::of(index, at_unix_ns, &entry.body);
+        let signed = v1::OperatorDecision::new(index, at_unix_ns, &entry.body);
         self.signers
             .extend(signed.map(|signed| (index, signed.operator_ids)));
         self.link(containments);
@@ -150,7 +148,6 @@ impl Incidents {
     }
 
     /// Returns those that were open at an index or later, the oldest first.
-    #[must_use]
     pub fn since(&self, index: u64) -> Vec<&Incident> {
         let lasts = |incident: &&Incident| {
             let closing = incident.step(IncidentStage::Closed);
@@ -163,7 +160,7 @@ impl Incidents {
     }
 
     /// Returns the ids of the incidents that a containment belongs to.
-    pub fn of_containment(&self, id: u64) -> impl Iterator<Item = &str> {
+    pub fn for_containment(&self, id: u64) -> impl Iterator<Item = &str> {
         self.0
             .iter()
             .filter(move |(_, incident)| incident.summary.containments.contains(&id))

@@ -18,7 +18,6 @@ pub struct Currency([u8; 3]);
 
 impl Currency {
     /// Reads a code of three capital letters.
-    #[must_use]
     pub fn parse(code: &str) -> Option<Self> {
         let letters: [u8; 3] = code.as_bytes().try_into().ok()?;
         letters
@@ -28,7 +27,6 @@ impl Currency {
     }
 
     /// Formats an amount of its minor units, as in "9,000.00 EUR".
-    #[must_use]
     pub fn format(self, minor: u64) -> String {
         let code = self.to_string();
         let listed = DECIMALS.iter().find(|(_, codes)| codes.contains(&code));
@@ -50,7 +48,6 @@ impl fmt::Display for Currency {
 }
 
 /// Formats a number with commas between thousands.
-#[must_use]
 pub fn grouped(number: u64) -> String {
     if number < 1_000 {
         number.to_string()

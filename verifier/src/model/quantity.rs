@@ -21,8 +21,7 @@ pub struct Quantities {
 impl Quantities {
     /// Returns what an outcome reports. A call that failed, or was refused or cancelled, paid
     /// nothing.
-    #[must_use]
-    pub fn of_outcome(outcome: &v1::ActionOutcome) -> Self {
+    pub fn from_outcome(outcome: &v1::ActionOutcome) -> Self {
         let named = Self::named_by(outcome);
         match outcome.status() {
             OutcomeStatus::Failed | OutcomeStatus::Denied | OutcomeStatus::Cancelled => Self {
@@ -54,10 +53,9 @@ impl Quantities {
     }
 
     /// Returns what an outcome or a data access reports. An intent has touched nothing yet.
-    #[must_use]
-    pub fn of(body: &Body) -> Self {
+    pub fn from_body(body: &Body) -> Self {
         match body {
-            Body::ActionOutcome(outcome) => Self::of_outcome(outcome),
+            Body::ActionOutcome(outcome) => Self::from_outcome(outcome),
             Body::DataAccess(access) => Self {
                 records: access.records,
                 ..Self::default()
@@ -67,7 +65,6 @@ impl Quantities {
     }
 
     /// Names what is not zero, as in "48,112 records".
-    #[must_use]
     pub fn phrases(self) -> Vec<String> {
         Totals::from(self).phrases()
     }
@@ -78,7 +75,6 @@ impl Quantities {
     }
 
     /// Returns the sum of both, whatever their currencies. [`Totals`] keeps those apart.
-    #[must_use]
     pub fn plus(self, other: Self) -> Self {
         Totals::from(self).plus(&other.into()).in_minor_units()
     }
@@ -118,7 +114,6 @@ impl Sum for Totals {
 
 impl Totals {
     /// Names what is not zero, as in "48,112 records" and "9,000.00 EUR paid".
-    #[must_use]
     pub fn phrases(&self) -> Vec<String> {
         let paid = self.paid.iter().map(|(currency, minor)| match currency {
             Some(currency) => format!("{} paid", currency.format(*minor)),
@@ -131,7 +126,6 @@ impl Totals {
     }
 
     /// Returns the sum of both.
-    #[must_use]
     pub fn plus(mut self, other: &Self) -> Self {
         self.records = self.records.saturating_add(other.records);
         for (currency, minor) in &other.paid {
@@ -142,7 +136,6 @@ impl Totals {
     }
 
     /// Adds up the minor units of all currencies. The result has a currency if there is only one.
-    #[must_use]
     pub fn in_minor_units(&self) -> Quantities {
         let first = self.paid.keys().next().copied().flatten();
         Quantities {

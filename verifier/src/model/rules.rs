@@ -52,7 +52,6 @@ pub struct RuleHistory {
 
 impl RuleHistory {
     /// Begins with rules that are not known.
-    #[must_use]
     pub fn unknown() -> Self {
         Self {
             sets: vec![(0, RuleSet::default())],
@@ -94,14 +93,12 @@ impl RuleHistory {
     }
 
     /// Returns whether no rule is in force after the entries so far.
-    #[must_use]
     pub fn has_no_rules(&self) -> bool {
         let newest = self.sets.last().map(|(_, set)| set.rules.as_ref());
         newest.is_none_or(|rules| rules.is_some_and(BTreeMap::is_empty))
     }
 
     /// Returns a rule as it was when it decided: in the set whose digest the decision carries.
-    #[must_use]
     pub fn rule_of(&self, rule_set_digest: &[u8], id: &str) -> Option<&Rule> {
         let has_digest =
             |set: &&RuleSet| set.digest.is_some_and(|digest| digest == rule_set_digest);
@@ -112,7 +109,6 @@ impl RuleHistory {
 
     /// Returns every rule that was in force at an index or later, as it was last, and whether the
     /// text of every such set is known.
-    #[must_use]
     pub fn since(&self, index: u64) -> (BTreeMap<&str, &Rule>, bool) {
         let rules = self.in_force_since(index);
         let is_known = rules.clone().all(|rules| rules.is_some());
@@ -124,7 +120,6 @@ impl RuleHistory {
     }
 
     /// Returns the ids of the rules that only observed, at an index or at some time after it.
-    #[must_use]
     pub fn observing_since(&self, index: u64) -> BTreeSet<&str> {
         let rules = self.in_force_since(index).flatten().flatten();
         rules
@@ -141,7 +136,6 @@ impl RuleHistory {
     }
 
     /// Returns the entries that activated shared rules with an exception for another tenant.
-    #[must_use]
     pub fn with_exceptions_of_others(&self, tenant: &str) -> Vec<u64> {
         let has_one = |(_, set): &&(u64, RuleSet)| {
             let mut rules = set.rules.iter().flat_map(BTreeMap::values);

@@ -67,8 +67,7 @@ pub enum Concern {
 
 impl State {
     /// Returns the state of a whole call at a time.
-    #[must_use]
-    pub fn of_call(call: &Call, now_ns: u64) -> Self {
+    pub fn from_call(call: &Call, now_ns: u64) -> Self {
         let verdict = call
             .strictest()
             .filter(|it| !it.is_unasked)
@@ -100,8 +99,7 @@ impl State {
 
     /// Labels an entry, which for a report is the state of `call`, the whole call that it belongs to.
     /// Without that, the label says only what the entry shows. `None` if there is nothing to say.
-    #[must_use]
-    pub fn of_entry(entry: &LogEntry, call: Option<&Call>, now_ns: u64) -> Option<Self> {
+    pub fn from_entry(entry: &LogEntry, call: Option<&Call>, now_ns: u64) -> Option<Self> {
         let event = entry.event.as_ref().filter(|_| entry.decision.is_some())?;
         let shows_violation = call::has_built_in(entry, RAN_DESPITE_BLOCK)
             || call
@@ -117,8 +115,8 @@ impl State {
             },
             _ if is_report(event) => Self::SeenByTarget,
             (Body::ActionIntent(_), _) => match call {
-                Some(call) => Self::of_call(call, now_ns),
-                None => match Self::of_call(Calls::from_iter([entry]).whole().first()?, 0) {
+                Some(call) => Self::from_call(call, now_ns),
+                None => match Self::from_call(Calls::from_iter([entry]).whole().first()?, 0) {
                     Self::Waiting => Self::Held,
                     state => state,
                 },
@@ -136,7 +134,6 @@ impl State {
     }
 
     /// Returns it in words. Layout 6 has these bytes.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::RanDespiteBlock => "ran despite the block",
@@ -160,13 +157,11 @@ impl State {
     }
 
     /// Returns whether the ledger has not let it run, whatever happened then.
-    #[must_use]
     pub fn is_blocked(self) -> bool {
         self <= Self::NeedsSignIn
     }
 
     /// Returns how a page marks it.
-    #[must_use]
     pub fn concern(self) -> Concern {
         match self {
             Self::RanDespiteBlock | Self::Denied | Self::Refused => Concern::Grave,
@@ -199,7 +194,6 @@ impl FromIterator<State> for StateCounts {
 
 impl StateCounts {
     /// Returns the number of all calls.
-    #[must_use]
     pub fn total(&self) -> u64 {
         self.0.values().sum()
     }

@@ -44,7 +44,7 @@ pub struct QuantityTally {
 }
 
 impl QuantityTally {
-    pub(crate) fn of_layout_5() -> Self {
+    pub(crate) fn for_layout_5() -> Self {
         Self {
             is_of_layout_5: true,
             ..Self::default()
@@ -74,27 +74,23 @@ impl QuantityTally {
             let counted = Counted {
                 session: session.to_owned(),
                 reporters: [Reporter::OfAccess(event.vantage)].into(),
-                totals: Quantities::of(body).into(),
+                totals: Quantities::from_body(body).into(),
             };
             self.accesses.insert(index, counted);
         }
     }
 
     /// Returns the sums over all sessions.
-    #[must_use]
     pub fn totals(&self) -> Totals {
         lower_bound(self.counted())
     }
 
     /// Returns [`Self::totals`] with one amount for all currencies.
-    #[must_use]
     pub fn total(&self) -> Quantities {
         self.totals().in_minor_units()
     }
 
     /// Returns the part of the totals that blocked calls reached.
-    #[doc(hidden)]
-    #[must_use]
     pub fn despite_block(&self) -> Totals {
         let blocked = self
             .units()
@@ -104,15 +100,11 @@ impl QuantityTally {
     }
 
     /// Returns whether reports that the ledger did not link may be one call or two.
-    #[doc(hidden)]
-    #[must_use]
     pub fn is_lower_bound(&self) -> bool {
         self.counted().map(|it| it.totals).sum::<Totals>() != self.totals()
     }
 
     /// Like [`Totals::phrases`], with "at least" before a lower bound.
-    #[doc(hidden)]
-    #[must_use]
     pub fn phrases(&self) -> Vec<String> {
         let intro = if self.is_lower_bound() {
             "at least "
@@ -124,8 +116,6 @@ impl QuantityTally {
     }
 
     /// Returns the calls that were counted.
-    #[doc(hidden)]
-    #[must_use]
     pub fn calls(&self) -> &Calls {
         &self.calls
     }

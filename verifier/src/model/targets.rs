@@ -7,7 +7,6 @@
 //!   credentials.
 
 mod class;
-#[doc(hidden)]
 pub mod digest;
 mod graph;
 mod reconciler;

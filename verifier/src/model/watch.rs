@@ -40,7 +40,6 @@ pub enum WatchState {
 
 impl Watch {
     /// Encodes the report as an annotation for the log.
-    #[must_use]
     pub fn to_annotation(&self) -> v1::Annotation {
         let state = match self.state {
             WatchState::Watching { .. } => "watching",
@@ -60,7 +59,6 @@ impl Watch {
     }
 
     /// Parses an annotation; `None` if it is not a valid coverage report.
-    #[must_use]
     pub fn from_annotation(annotation: &v1::Annotation) -> Option<Self> {
         let value: Value = serde_json::from_str(&annotation.value)
             .ok()
@@ -182,7 +180,6 @@ impl WatchCoverage {
 
     /// Returns the coverage gaps of a session before its end. The time before the first report is
     /// not a gap.
-    #[must_use]
     pub fn gaps(&self, session: &WatchedSession) -> Vec<CoverageGap> {
         let mut stretches: Vec<_> = self.sessions.get(session).into_iter().flatten().collect();
         stretches.sort_by_key(|stretch| stretch.from_unix_ns);

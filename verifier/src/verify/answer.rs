@@ -36,7 +36,8 @@ impl AnswerTally {
             self.watched.add(entry);
             self.tenants
                 .extend(entry.event.as_ref().map(|event| event.tenant_id.clone()));
-            self.entries.push(EventRun::single(Moment::of(entry)));
+            self.entries
+                .push(EventRun::single(Moment::from_entry(entry)));
         }
     }
 }
@@ -45,19 +46,20 @@ impl AnswerTally {
 pub(super) fn describe(
     report: &mut Report,
     bundle: &ProvenBundle<'_>,
-    (answer, walk): (&ProvenAnswer, Option<&ProvenWalk>),
+    answer: &ProvenAnswer,
+    walk: Option<&ProvenWalk>,
     policy: &Policy,
     mut tally: AnswerTally,
 ) -> Vec<EventRun> {
     let (manifest, question) = (&bundle.manifest, &answer.summary.question);
     report
         .facts
-        .extend(facts::of_checkpoint(&bundle.checkpoint));
+        .extend(facts::checkpoint_facts(&bundle.checkpoint));
     report
         .facts
         .extend(facts_of(manifest, answer, walk.is_some()));
     facts::add_segments(report, &answer.segments);
-    report.facts.extend(facts::of_payloads(&bundle.payloads));
+    report.facts.extend(facts::payload_facts(&bundle.payloads));
 
     tally.watched.read_at(manifest.exported_unix_ns);
     let is_of_session = question
@@ -66,7 +68,7 @@ pub(super) fn describe(
         .any(|key| key.dimension == Dimension::Session);
     report
         .facts
-        .extend(facts::of_watch(&tally.watched, is_of_session));
+        .extend(facts::watch_facts(&tally.watched, is_of_session));
 
     report.warnings.extend(
         bundle
@@ -170,7 +172,7 @@ fn facts_of(manifest: &Manifest, answer: &ProvenAnswer, is_walk: bool) -> Vec<Fa
             "exported",
             format!(
                 "{} (a claim)",
-                rfc3339::of_nanoseconds(manifest.exported_unix_ns)
+                rfc3339::format_nanoseconds(manifest.exported_unix_ns)
             ),
         ),
         fact("question", describe_query(answer, is_walk)),
@@ -230,7 +232,10 @@ fn describe_query(answer: &ProvenAnswer, is_walk: bool) -> String {
 fn describe_window(query: &LineageQuery) -> String {
     let time = |name: &str, unix_ns: u64| match unix_ns {
         0 => String::new(),
-        _ => format!("; committed {name} {}", rfc3339::of_nanoseconds(unix_ns)),
+        _ => format!(
+            "; committed {name} {}",
+            rfc3339::format_nanoseconds(unix_ns)
+        ),
     };
     format!(
         "entries {} to {}, the last excluded{}{}",

@@ -27,8 +27,8 @@ const UNCONFIRMED: &str = "that no root of yours confirms (--timestamp-roots)";
 const LIMIT: &str = "a timestamp or cosignature shows only that entries existed. It excludes neither omissions nor a second history";
 
 /// Says when some entries existed, according to those whom the reader trusts.
-pub(super) fn of_time(entries: Vec<EventRun>, attestations: &Attestations) -> Vec<Fact> {
-    let dating = Dating::of(entries, &attestations.trusted);
+pub(super) fn time_facts(entries: Vec<EventRun>, attestations: &Attestations) -> Vec<Fact> {
+    let dating = Dating::new(entries, &attestations.trusted);
     let untrusted = (attestations.untrusted_timestamps > 0).then(|| {
         let timestamps = count(attestations.untrusted_timestamps, "timestamp", "timestamps");
         format!("the file has {timestamps} {UNCONFIRMED}")
@@ -124,7 +124,7 @@ impl Report {
 }
 
 /// Gives the policy's fingerprint, and says whose signatures it requires.
-pub(super) fn of_policy(policy: &Policy, registries: &[&Registry]) -> Fact {
+pub(super) fn policy_fact(policy: &Policy, registries: &[&Registry]) -> Fact {
     let required = match policy.quorum() {
         Quorum::NotAsked => {
             "no cosignature: whoever holds the log key can sign any history".to_owned()
@@ -178,7 +178,7 @@ fn name(attester: &Attester) -> String {
 }
 
 fn describe(stretch: &SuspectStretch) -> String {
-    let time = |unix_ns: u64| rfc3339::of_seconds(unix_ns / SECOND_NS);
+    let time = |unix_ns: u64| rfc3339::format_seconds(unix_ns / SECOND_NS);
     let (first, last) = (stretch.first, stretch.last);
     let entries = if first.index == last.index {
         format!("entry {}, dated {}", first.index, time(first.unix_ns))

@@ -27,7 +27,7 @@ pub(super) fn fact(name: &'static str, value: impl ToString) -> Fact {
 }
 
 /// Describes a checkpoint.
-pub(super) fn of_checkpoint(checkpoint: &VerifiedCheckpoint) -> Vec<Fact> {
+pub(super) fn checkpoint_facts(checkpoint: &VerifiedCheckpoint) -> Vec<Fact> {
     let cosigners: Vec<_> = checkpoint
         .cosigners
         .iter()
@@ -35,7 +35,7 @@ pub(super) fn of_checkpoint(checkpoint: &VerifiedCheckpoint) -> Vec<Fact> {
             format!(
                 "{} at {}",
                 cosigner.name,
-                rfc3339::of_seconds(cosigner.unix_s)
+                rfc3339::format_seconds(cosigner.unix_s)
             )
         })
         .collect();
@@ -82,8 +82,8 @@ fn misdated_warning(segment: &LogSegment) -> Option<String> {
         .end?
         .misdated()
         .filter(|_| segment.from < segment.to)?;
-    let after = rfc3339::of_nanoseconds(stretch.after_unix_ns);
-    let until = rfc3339::of_nanoseconds(stretch.until_unix_ns);
+    let after = rfc3339::format_nanoseconds(stretch.after_unix_ns);
+    let until = rfc3339::format_nanoseconds(stretch.until_unix_ns);
     Some(format!(
         "in log {}, commit times after {after} are wrong: those entries were written between then \
          and {until}",
@@ -117,12 +117,12 @@ pub(super) fn add_loss(report: &mut Report, end: &LogEnd, reported: &[v1::Record
 }
 
 /// Describes one entry.
-pub(super) fn of_entry(entry: &LogEntry) -> Vec<Fact> {
+pub(super) fn entry_facts(entry: &LogEntry) -> Vec<Fact> {
     let mut facts = vec![
         fact("index", entry.index),
         fact(
             "committed",
-            rfc3339::of_nanoseconds(entry.committed_unix_ns),
+            rfc3339::format_nanoseconds(entry.committed_unix_ns),
         ),
         fact("entry", entry_kind(&entry.body)),
     ];
@@ -133,7 +133,7 @@ pub(super) fn of_entry(entry: &LogEntry) -> Vec<Fact> {
         facts.push(fact("position", location.position));
     }
     if let Some(event) = &entry.event {
-        facts.extend(of_event(event));
+        facts.extend(event_facts(event));
     }
     if let Some(decision) = &entry.decision {
         facts.push(fact("verdict", verdict(decision)));
@@ -165,7 +165,7 @@ fn approval(decision: &v1::Decision) -> Option<Fact> {
     (!rules.is_empty()).then(|| fact("approval", text))
 }
 
-fn of_event(event: &v1::Event) -> Vec<Fact> {
+fn event_facts(event: &v1::Event) -> Vec<Fact> {
     let attribution = event.attribution.as_ref();
     let initiator = attribution
         .and_then(|attribution| attribution.initiator.as_ref())
@@ -186,7 +186,7 @@ fn of_event(event: &v1::Event) -> Vec<Fact> {
 }
 
 /// Describes a whole session.
-pub(super) fn of_session(members: &[LogEntry]) -> Vec<Fact> {
+pub(super) fn session_facts(members: &[LogEntry]) -> Vec<Fact> {
     let mut facts = Vec::new();
     if let Some(location) = members.first().and_then(|member| member.session.as_ref()) {
         facts.push(fact("tenant", &location.tenant_id));
@@ -202,7 +202,7 @@ pub(super) fn of_session(members: &[LogEntry]) -> Vec<Fact> {
             format!(
                 "{} at {}",
                 entry.index,
-                rfc3339::of_nanoseconds(entry.committed_unix_ns)
+                rfc3339::format_nanoseconds(entry.committed_unix_ns)
             )
         });
         facts.extend(value.map(|value| fact(name, value)));
@@ -222,8 +222,8 @@ pub(super) fn of_session(members: &[LogEntry]) -> Vec<Fact> {
 
 /// Describes connector coverage and its gaps. If the query was for a session (`is_of_session`), a
 /// lack of any coverage is reported too.
-pub(super) fn of_watch(watched: &WatchCoverage, is_of_session: bool) -> Vec<Fact> {
-    let time = rfc3339::of_nanoseconds;
+pub(super) fn watch_facts(watched: &WatchCoverage, is_of_session: bool) -> Vec<Fact> {
+    let time = rfc3339::format_nanoseconds;
     let mut facts = Vec::new();
     let mut gaps = Vec::new();
 
@@ -281,7 +281,7 @@ pub(super) fn of_watch(watched: &WatchCoverage, is_of_session: bool) -> Vec<Fact
 }
 
 /// Names the first payloads of a file, and counts the rest.
-pub(super) fn of_payloads(payloads: &PayloadList) -> Vec<Fact> {
+pub(super) fn payload_facts(payloads: &PayloadList) -> Vec<Fact> {
     let named = payloads
         .first
         .iter()

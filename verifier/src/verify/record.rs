@@ -60,7 +60,7 @@ impl AuditFile<'_> {
         let (audit, released) = self.rebuild(on_page);
         let summary = released
             .as_ref()
-            .map_or_else(|| Summary::of(&audit), Summary::of_layout_1);
+            .map_or_else(|| Summary::from_audit(&audit), Summary::from_layout_1);
 
         for check in &mut checklist.checks {
             match check.name {
@@ -176,16 +176,16 @@ impl AuditFile<'_> {
         report.facts.extend(concerns.chain(figures));
         report.facts.extend(self.sample_fact(audit));
 
-        let exported = rfc3339::of_nanoseconds(bundle.manifest.exported_unix_ns);
+        let exported = rfc3339::format_nanoseconds(bundle.manifest.exported_unix_ns);
         report
             .facts
-            .extend(facts::of_checkpoint(&bundle.checkpoint));
+            .extend(facts::checkpoint_facts(&bundle.checkpoint));
         report
             .facts
             .push(fact("exported", format!("{exported} (a claim)")));
         report.facts.push(fact("entries", summary.entries));
         facts::add_segments(report, &summary.segments);
-        report.facts.extend(facts::of_payloads(&bundle.payloads));
+        report.facts.extend(facts::payload_facts(&bundle.payloads));
 
         report.warnings.extend(
             bundle
@@ -235,7 +235,7 @@ impl AuditFile<'_> {
             (true, Some(_)) => Completeness::OpenEnded,
             (true, None) => Completeness::Complete,
         };
-        if let Some(through) = audit.open_through().map(rfc3339::of_nanoseconds) {
+        if let Some(through) = audit.open_through().map(rfc3339::format_nanoseconds) {
             report.facts.push(fact(
                 "open",
                 format!("the period had not ended; it is covered through {through}"),
@@ -306,7 +306,7 @@ impl AuditFile<'_> {
 }
 
 impl Summary {
-    fn of(audit: &Audit) -> Self {
+    fn from_audit(audit: &Audit) -> Self {
         let figures = audit.figures().into_iter();
         Self {
             concerns: audit.concerns(),
@@ -320,7 +320,7 @@ impl Summary {
         }
     }
 
-    fn of_layout_1(audit: &layout1::Audit) -> Self {
+    fn from_layout_1(audit: &layout1::Audit) -> Self {
         let figures = audit.figures().into_iter();
         Self {
             concerns: Vec::new(),
@@ -349,7 +349,7 @@ fn figure(name: &str, value: u64, detail: &str, is_proven: bool) -> String {
 fn add_corrections(report: &mut Report, audit: &Audit, stated: &[String]) {
     report.warnings.push(LAYOUT_1.to_owned());
 
-    let corrected = Summary::of(audit)
+    let corrected = Summary::from_audit(audit)
         .figures
         .into_iter()
         .filter(|figure| !stated.contains(figure));

@@ -141,7 +141,7 @@ fn spared_bytes(file: &[u8]) -> std::ops::Range<usize> {
 
 static EVIDENCE: LazyLock<EvidenceFile> = LazyLock::new(|| {
     let lineage = lineage();
-    EvidenceFile::of(&lineage, &around_main(&lineage))
+    EvidenceFile::new(&lineage, &around_main(&lineage))
 });
 
 /// A file of evidence with one bit of one member flipped.

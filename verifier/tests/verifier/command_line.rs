@@ -271,7 +271,7 @@ fn hostile_evidence() -> Vec<u8> {
         v1::LineageDirection::Both,
         4,
     );
-    let mut file = EvidenceFile::of(&lineage, &lineage.answer(&asked, 100));
+    let mut file = EvidenceFile::new(&lineage, &lineage.answer(&asked, 100));
     file.manifest["asked"] = hostile_texts().concat().into();
     file.pack()
 }

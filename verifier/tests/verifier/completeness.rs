@@ -474,7 +474,8 @@ fn approval_and_tool_commands_are_found_by_key() {
             core: core.encode_to_vec().into(),
             session_root: Vec::new(),
         };
-        let carried = EntryKeys::of(&LogEntry::parse(&entry.encode_to_vec()).unwrap()).carried;
+        let carried =
+            EntryKeys::from_entry(&LogEntry::parse(&entry.encode_to_vec()).unwrap()).carried;
         carried
             .into_iter()
             .map(|it| (it.dimension, it.tenant_id, it.value))

@@ -21,7 +21,7 @@ pub(crate) struct EvidenceFile {
 }
 
 impl EvidenceFile {
-    pub(crate) fn of(lineage: &Lineage, pages: &[v1::LineagePage]) -> Self {
+    pub(crate) fn new(lineage: &Lineage, pages: &[v1::LineagePage]) -> Self {
         let world = &lineage.world;
         let mut members = vec![("checkpoint".to_owned(), pages[0].checkpoint.clone())];
         let listed: std::collections::BTreeSet<u64> = pages

@@ -46,7 +46,7 @@ fn policy(prefixes: &[usize]) -> Policy {
     prefixes
         .iter()
         .for_each(|size| first.add_prefix(TreeSize(*size as u64), path(*size, &last)));
-    let current = Policy::of_cluster(
+    let current = Policy::for_cluster(
         VerifierKey::parse(&log_key().vkey(1)).unwrap(),
         keys(successors()),
         Threshold::Of(2),

@@ -16,7 +16,7 @@ use crate::world::{START_NS, TENANT, World, alice, bob, event, gateway, policy};
 fn page(world: &World, starts: &[(D, &str)]) -> String {
     let lineage = Lineage::commit(world.clone());
     let pages = lineage.answer(&question(starts, Way::Unspecified, 0), 1_000);
-    let file = EvidenceFile::of(&lineage, &pages).pack();
+    let file = EvidenceFile::new(&lineage, &pages).pack();
     let mut page = HtmlReport::default();
     let report = page.verify(
         "/home/author/x.evidence.zip",

@@ -261,14 +261,14 @@ fn locally_built_note_verifies() {
     let text = world::usual().checkpoint_text();
     let log = VerifierKey::parse(&world::log_key().vkey(1)).unwrap();
     let [one, two, _] = nodes();
-    let mut signatures = vec![NoteSignature::of_log(
+    let mut signatures = vec![NoteSignature::by_log(
         &log,
         &sign(&world::log_key(), text.as_bytes()),
     )];
     for node in [&one, &two] {
         let key = VerifierKey::parse(&node.vkey(4)).unwrap();
         let signed = proofline_verifier::cosignature_signed_bytes(1_700_000_100, &text);
-        signatures.push(NoteSignature::of_cosigner(
+        signatures.push(NoteSignature::by_cosigner(
             &key,
             1_700_000_100,
             &sign(node, &signed),
@@ -300,7 +300,7 @@ fn policy() -> Policy {
 fn policy_round_trips() {
     assert_eq!(policy().encode(), world::policy());
     let keys = nodes().map(|node| VerifierKey::parse(&node.vkey(4)).unwrap());
-    let made = Policy::of_cluster(
+    let made = Policy::for_cluster(
         VerifierKey::parse(LOG_VKEY).unwrap(),
         keys.to_vec(),
         Threshold::Of(2),

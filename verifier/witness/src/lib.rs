@@ -100,9 +100,6 @@ struct AddCheckpointRequest<'a> {
 
 impl Witness {
     /// Creates a witness for the logs of a policy. The policy's witnesses and quorum are ignored.
-    ///
-    /// # Errors
-    /// [`WitnessError`].
     pub fn open(
         policy: &[u8],
         name: &str,
@@ -143,7 +140,6 @@ impl Witness {
     }
 
     /// Returns the key that identifies this witness in a trust policy.
-    #[must_use]
     pub fn verifier_key(&self) -> &VerifierKey {
         &self.name
     }
@@ -198,7 +194,7 @@ impl Witness {
             .key
             .sign(&cosignature_signed_bytes(unix_s, &text))
             .to_bytes();
-        let line = NoteSignature::of_cosigner(&self.name, unix_s, &signature);
+        let line = NoteSignature::by_cosigner(&self.name, unix_s, &signature);
 
         // The checkpoint is saved before the cosignature is returned, so a crash cannot make the
         // witness forget it.
@@ -226,9 +222,6 @@ impl Witness {
 
     /// Returns the newest note that was cosigned for the log whose origin has this SHA-256, in
     /// hexadecimal digits.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn newest(&self, origin_sha256: &str) -> std::io::Result<Option<String>> {
         self.store.named(origin_sha256)
     }

@@ -16,13 +16,10 @@ pub struct BackupCheck {
     /// listed.
     pub damaged: Vec<String>,
     /// The id in its manifest; 0 if it has none.
-    #[doc(hidden)]
     pub backup_id: u64,
     /// When the last verified entry was committed. Unknown for a backup in tiles.
-    #[doc(hidden)]
     pub last_committed_unix_ns: Option<u64>,
     /// The policy knows a log after its last, so `missing` names the next manifest.
-    #[doc(hidden)]
     pub lacks_known_log: bool,
     /// A segment beyond the last manifest: a run was interrupted, or its manifest is gone.
     pub continuation: Option<String>,

@@ -89,7 +89,8 @@ pub(super) fn matches_pages(head: &v1::BackupHead, walk: &PageWalk<'_>) -> bool 
 /// Builds the head of a log whose pages are verified up to `to`.
 pub(super) async fn fetch(
     client: &Client,
-    (to, note): (&VerifiedCheckpoint, &[u8]),
+    to: &VerifiedCheckpoint,
+    note: &[u8],
     registrations: Vec<v1::IndexedEntry>,
     peer_roots: &[Vec<u8>],
 ) -> Result<v1::BackupHead, BackupError> {

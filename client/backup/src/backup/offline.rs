@@ -154,7 +154,7 @@ fn check_log(
         done += entries;
         progress(done, total);
     };
-    let files = match directory.archive().of_log(log).check_against(
+    let files = match directory.archive().for_log(log).check_against(
         &archived,
         Some(checkpoint.head()),
         counting,

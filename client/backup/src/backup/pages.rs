@@ -28,7 +28,7 @@ impl<'a> PageWalk<'a> {
         Self {
             directory,
             size,
-            checking: SignatureChecker::of_log(logs::log_of(size)),
+            checking: SignatureChecker::for_log(logs::log_of(size)),
             digest: blake3::Hasher::new(),
             pages: 0,
         }
@@ -59,7 +59,7 @@ impl<'a> PageWalk<'a> {
 
     /// Compares the next page with its entries, and returns those.
     fn check(&mut self, page: &v1::SignaturesPage) -> Result<Vec<Bytes>, BackupError> {
-        let archive = self.directory.archive().of_log(logs::log_of(self.size));
+        let archive = self.directory.archive().for_log(logs::log_of(self.size));
         let mut checking = self.checking.clone();
         let range = checking.next..page.next_index;
         let mut rest = PageCursor::over(&page.statements, &page.facts);

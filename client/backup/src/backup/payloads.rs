@@ -75,7 +75,6 @@ pub enum PayloadBackupError {
          entries can be read"
     )]
     UnreadableEntries(#[source] TileArchiveError),
-    /// New payloads were saved, but files of old ones could not be read.
     #[error("the new payloads are saved, but {0} files of old ones could not be read")]
     UnreadablePayloads(usize, #[source] io::Error),
     /// Every copy of the backup would have the keys, and no erasure would reach those.
@@ -136,18 +135,12 @@ pub struct PayloadBackupReport {
 
 impl Backup {
     /// Like [`Self::has_payloads`].
-    ///
-    /// # Errors
-    /// [`PayloadBackupError`] when the storage cannot be read.
     pub fn has_payloads(&self) -> Result<bool> {
         self.payloads.exist().map_err(at(&self.payloads.root))
     }
 
     /// Refuses places where an erasure would not reach the payloads or their keys, as
     /// [`Self::update_payloads`] does. Creates the directories.
-    ///
-    /// # Errors
-    /// [`PayloadBackupError`].
     pub fn check_payload_places(&self, keys: &Path) -> Result<()> {
         let entries = Some(&*self.directory.root).filter(|root| root.is_dir());
         store::check_places(&self.payloads, entries, keys)
@@ -156,9 +149,6 @@ impl Backup {
     /// Updates the payloads of the entries that [`Self::update`] has saved. `keys` is a directory
     /// outside the backup, of which no old copy may be kept. `progress` is called for each payload
     /// that is added.
-    ///
-    /// # Errors
-    /// [`PayloadBackupError`].
     pub async fn update_payloads(
         &self,
         client: &Client,
@@ -229,7 +219,7 @@ impl Backup {
             .map_err(at(&self.directory.root))?
             .unwrap_or_default()
             .logs;
-        Ok(ArchivedEntries::of_segments(Arc::clone(objects), logs))
+        Ok(ArchivedEntries::from_segments(Arc::clone(objects), logs))
     }
 }
 

@@ -42,9 +42,9 @@ struct LogChecker {
 }
 
 impl LogChecker {
-    fn of_log(log: u32) -> Self {
+    fn for_log(log: u32) -> Self {
         Self {
-            signatures: SignatureChecker::of_log(log),
+            signatures: SignatureChecker::for_log(log),
             tree: Frontier::default(),
         }
     }

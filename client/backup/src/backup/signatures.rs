@@ -58,7 +58,7 @@ impl<'a> PageCursor<'a> {
 /// Does not decode the event: the archive's root authenticates the bytes, and a log has many
 /// millions of events.
 fn core_of(entry: Bytes) -> Option<v1::EntryCore> {
-    v1::EntryCore::of_entry(entry).ok()
+    v1::EntryCore::from_entry(entry).ok()
 }
 
 /// Returns the genesis, which is the first of the registrations of a log.
@@ -76,7 +76,7 @@ pub(super) fn exact_genesis(registrations: &[v1::IndexedEntry]) -> Option<Vec<u8
 }
 
 impl SignatureChecker {
-    pub(super) fn of_log(log: u32) -> Self {
+    pub(super) fn for_log(log: u32) -> Self {
         Self {
             next: logs::first(log),
             registrations: Vec::new(),
@@ -89,7 +89,7 @@ impl SignatureChecker {
     pub(super) fn resumed(next: u64, registrations: Vec<v1::IndexedEntry>) -> Option<Self> {
         let mut checking = Self {
             next,
-            ..Self::of_log(0)
+            ..Self::for_log(0)
         };
         registrations
             .into_iter()
@@ -238,7 +238,7 @@ mod tests {
 
     #[test]
     fn later_entries_are_kept_and_their_known_fields_checked() {
-        let mut checker = SignatureChecker::of_log(0);
+        let mut checker = SignatureChecker::for_log(0);
         check(&mut checker, &[&[0x5a, 0x03], FIELD]).unwrap();
         check(&mut checker, &[&[0x08, 0x01], KIND]).unwrap();
         assert_eq!(checker.first_later, Some(0));

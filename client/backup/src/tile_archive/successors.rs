@@ -13,8 +13,7 @@ use super::{CHECKPOINT, TileArchive, TileArchiveError};
 
 impl TileArchive {
     /// Returns the archive of one log within this one.
-    #[must_use]
-    pub fn of_log(&self, log: u32) -> Self {
+    pub fn for_log(&self, log: u32) -> Self {
         if log == 0 {
             self.clone()
         } else {
@@ -44,11 +43,8 @@ impl TileArchive {
     /// Moves the files of a log to `lost/N` if they go beyond what survived of it: they may be the
     /// only copy of the lost entries. Returns that directory, which is an archive itself. An
     /// interrupted move is finished by the next.
-    ///
-    /// # Errors
-    /// [`TileArchiveError`].
     pub fn set_aside_lost(&self, ended: &EndedLog) -> Result<Option<PathBuf>, TileArchiveError> {
-        let (archive, last) = (self.of_log(ended.number()), ended.last());
+        let (archive, last) = (self.for_log(ended.number()), ended.last());
         let _lock = archive.lock()?;
         let archived = archive
             .read(CHECKPOINT)?

@@ -166,7 +166,7 @@ fn read(given: &Path) -> Result<MapChoice> {
         );
     }
     let text = proofline_client::read_text(given).with_context(|| given.display().to_string())?;
-    let map = MapChoice::of_file(given, &text)
+    let map = MapChoice::from_file(given, &text)
         .with_context(|| format!("{} is not a tool map", given.display()))?;
     map.warnings()
         .iter()

@@ -7,8 +7,7 @@ use clap::{ArgGroup, Args, builder::PossibleValuesParser};
 use proofline_proto::v1;
 use proofline_util::clock;
 use proofline_verifier::{
-    Audit, Integrity, controls, describe::grouped, escape, frameworks, pack_scope,
-    rfc3339_of_nanoseconds,
+    Audit, Integrity, controls, describe::grouped, escape, format_rfc3339, frameworks, pack_scope,
 };
 use proofline_views::{
     Connection,
@@ -103,7 +102,7 @@ pub(super) async fn run(
         Window::from,
     );
     let mut scope = scope(
-        window.of_tenant(&arguments.tenant),
+        window.tenant_query(&arguments.tenant),
         &arguments.framework,
         arguments.sample.zip(arguments.seed),
     )?;
@@ -136,7 +135,7 @@ pub(super) fn scope(
     if period.from_unix_ns > clock::now_unix_ns() {
         bail!(
             "the period has not begun: it starts at {}",
-            rfc3339_of_nanoseconds(period.from_unix_ns)
+            format_rfc3339(period.from_unix_ns)
         );
     }
 
@@ -210,7 +209,7 @@ pub(super) async fn export(
             })
             .collect(),
         concerns: file.audit.iter().flat_map(Audit::concerns).collect(),
-        report: FileVerification::of(&file.checked)?,
+        report: FileVerification::from_report(&file.checked)?,
         held: file.held.status(),
     };
     Ok(file.end(CommandOutput::new(text, pack)))

@@ -149,7 +149,7 @@ fn options(arguments: ConsoleArguments, mut connection: Connection) -> Result<Co
     let given = arguments
         .signer
         .map(|SignerFile { operator_id, file }| SignerKey { operator_id, file });
-    let own = ProfileIdentity::of(&connection.profile.path)?
+    let own = ProfileIdentity::from_profile(&connection.profile.path)?
         .operator
         .map(|own| SignerKey {
             operator_id: own.id,

@@ -370,12 +370,14 @@ async fn stop(mut command: StopCommand, connection: &Connection) -> Result<Comma
         );
     }
 
-    let continuing = continuing::of(&began, LOOKUP_TIMEOUT, connection).await;
-    let (open, open_calls) = open_calls::of(began.containment_id, &tenant, &quick_connection).await;
+    let continuing = continuing::find(&began, LOOKUP_TIMEOUT, connection).await;
+    let (open, open_calls) =
+        open_calls::describe(began.containment_id, &tenant, &quick_connection).await;
 
     // Messages have had no time to be delivered, but some never will be.
     let is_final = |state| state == views::containment::NotificationState::CannotNameTarget;
-    let (unreached, outlets) = outlets::of(&began, &tenant, is_final, &quick_connection).await;
+    let (unreached, outlets) =
+        outlets::describe(&began, &tenant, is_final, &quick_connection).await;
 
     let report = NewContainment {
         outlets,

@@ -39,7 +39,7 @@ impl FindingCounts {
         let mut found: Vec<_> = self.0.into_iter().collect();
         found.sort_by_key(|(_, (severity, _))| Reverse(*severity));
         let rows = found.into_iter().map(|(id, (_, times))| {
-            let meaning = words.of(&id).to_owned();
+            let meaning = words.get(&id).to_owned();
             [id, times.to_string(), meaning]
         });
         let table = table(["FINDING", "TIMES", "WHAT IT MEANS"], rows);
@@ -69,7 +69,7 @@ mod tests {
     fn findings_use_active_rule_descriptions() {
         let own = r#"@id("mine") @containment("deny") @severity("high") @description("No refunds at night")
             forbid(principal, action in Action::"intent", resource) when { context.hour < 6 };"#;
-        let words = RuleDescriptions::of_set(&RuleSet::parse(own).unwrap());
+        let words = RuleDescriptions::from_set(&RuleSet::parse(own).unwrap());
         let mut findings = FindingCounts::default();
         findings.add(&[
             finding("built-in/contained", v1::Severity::Low),
@@ -102,9 +102,9 @@ mod tests {
         let own = r#"@id("D06-blast-radius") @containment("deny") @severity("high")
             forbid(principal, action in Action::"intent", resource) when { context.hour < 6 };"#;
         assert_eq!(
-            RuleDescriptions::of_set(&RuleSet::parse(own).unwrap()).of("D06-blast-radius"),
+            RuleDescriptions::from_set(&RuleSet::parse(own).unwrap()).get("D06-blast-radius"),
             ""
         );
-        assert_eq!(RuleDescriptions::default().of("D06-blast-radius"), "");
+        assert_eq!(RuleDescriptions::default().get("D06-blast-radius"), "");
     }
 }

@@ -84,7 +84,7 @@ pub(super) async fn run(
         filter,
         format: lines,
     } = arguments;
-    let walk = query::of_keys(
+    let walk = query::from_keys(
         &keys,
         &reach,
         proofline_proto::v1::DataLinks::Memory,
@@ -141,7 +141,7 @@ pub(super) async fn run(
         print_text(&csv::heading())?;
         for (cells, entry) in rows.csv {
             let call = calls.and_then(|it| it.containing(entry.index.0));
-            print_text(&csv::line(cells, State::of_entry(&entry, call, now_ns())))?;
+            print_text(&csv::line(cells, State::from_entry(&entry, call, now_ns())))?;
         }
     } else if shown == EntryFormat::Text {
         rows.table.sort_by_key(|(row, _)| row.index);

@@ -318,7 +318,7 @@ async fn get(arguments: &GetArguments, connection: &Connection) -> Result<Comman
             )
         }
         PayloadRead::NotHeld(reason) => {
-            let text = match DroppedPayload::of(commitment) {
+            let text = match DroppedPayload::from_commitment(commitment) {
                 Some(dropped) => format!(
                     "the collector dropped the payload of {} bytes ({})\n",
                     dropped.bytes,

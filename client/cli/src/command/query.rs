@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Returns the walk that starts from the given keys. `data` is the default of `--data`.
-pub(super) async fn of_keys(
+pub(super) async fn from_keys(
     keys: &KeyArguments,
     reach: &ScopeArguments,
     data: v1::DataLinks,
@@ -53,7 +53,7 @@ pub(super) async fn of_keys(
 }
 
 /// Returns the query for every entry of a window.
-pub(super) fn of_window(reach: &ScopeArguments) -> v1::LineageQuestion {
+pub(super) fn from_window(reach: &ScopeArguments) -> v1::LineageQuestion {
     v1::LineageQuestion {
         direction: 0,
         depth: 0,
@@ -152,10 +152,7 @@ pub(super) fn in_words(query: &v1::LineageQuestion, control: Option<&Control>) -
     let end = |name: &str, index: u64, unix_ns: u64| match (index, unix_ns) {
         (0, 0) => String::new(),
         (index, 0) => format!(", {name} entry {index}"),
-        (_, unix_ns) => format!(
-            ", {name} {}",
-            proofline_verifier::rfc3339_of_nanoseconds(unix_ns)
-        ),
+        (_, unix_ns) => format!(", {name} {}", proofline_verifier::format_rfc3339(unix_ns)),
     };
 
     format!(

@@ -11,7 +11,7 @@ use clap::Subcommand;
 use itertools::Itertools as _;
 use proofline_proto::v1;
 use proofline_verifier::LinkName;
-use proofline_verifier::{escape, rfc3339_of_nanoseconds};
+use proofline_verifier::{escape, format_rfc3339};
 use proofline_views::{
     self as views, Connection, Decimal, Document,
     clock::SECOND_NS,
@@ -160,7 +160,7 @@ pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Resu
                 ..period.into()
             });
             if let Some(output) = sign_off
-                .submit((&tenant, &agent), &window, connection)
+                .submit(&tenant, &agent, &window, connection)
                 .await?
             {
                 return Ok(output);
@@ -342,7 +342,7 @@ fn authority(report: &AuthorityReport) -> String {
         let end = if credential.not_after_unix_ns.0 == 0 {
             "none named".to_owned()
         } else {
-            rfc3339_of_nanoseconds(credential.not_after_unix_ns.0)
+            format_rfc3339(credential.not_after_unix_ns.0)
         };
         let scopes = credential.scopes.iter().join(" ");
         let used = credential.first_used.zip(credential.last_used).map_or_else(
@@ -410,7 +410,7 @@ fn access(report: &AccessReport) -> String {
                     let last = format!(
                         "{} at {}",
                         usage.last_index,
-                        rfc3339_of_nanoseconds(usage.last_unix_ns.0)
+                        format_rfc3339(usage.last_unix_ns.0)
                     );
                     let calls = format!(
                         "{} of {}",

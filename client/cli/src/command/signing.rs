@@ -287,7 +287,7 @@ pub(super) async fn cover_older_spellings(
 /// Returns the ids of the signers without opening their keys.
 pub(super) fn signer_ids(given: &[SignerFile], connection: &Connection) -> Result<Vec<String>> {
     let own = if given.is_empty() {
-        ProfileIdentity::of(&connection.profile.path)?.operator
+        ProfileIdentity::from_profile(&connection.profile.path)?.operator
     } else {
         None
     };
@@ -351,7 +351,7 @@ pub(super) fn signatories(given: &[SignerFile], connection: &Connection) -> Resu
     if !given.is_empty() {
         return given.iter().map(SignerFile::load).collect();
     }
-    let own = ProfileIdentity::of(&connection.profile.path)?.operator;
+    let own = ProfileIdentity::from_profile(&connection.profile.path)?.operator;
     let own = own.ok_or(UsageError(
         "no signer: give --signer OPERATOR=KEYFILE, or use a profile with a signing key",
     ))?;
@@ -428,7 +428,7 @@ async fn send_and_prove(command: SignedCommand, connection: &Connection) -> Resu
         in_one_line(&error)
     );
     let found = retry_on_other_nodes(&command, connection).await;
-    let lied = Exit::of(&error) == Exit::ProvenWrong
+    let lied = Exit::from_error(&error) == Exit::ProvenWrong
         || found
             .as_ref()
             .is_some_and(|(other, _)| other.index != committed.index);

@@ -66,7 +66,7 @@ pub(super) enum Documents {
 }
 
 impl Documents {
-    pub(super) fn of(contents: FileContents, layout: Layout) -> Self {
+    pub(super) fn new(contents: FileContents, layout: Layout) -> Self {
         match contents {
             // A log that begins with an empty line looks like a message.
             FileContents::Text(input) | FileContents::Message(input)
@@ -105,7 +105,7 @@ impl Documents {
                 next_message(input).map(|bytes| {
                     bytes.map(|bytes| Document {
                         line: *number,
-                        content: decompress(bytes).and_then(of_bytes),
+                        content: decompress(bytes).and_then(detect_content),
                     })
                 })
             }
@@ -140,7 +140,7 @@ fn check_length(bytes: usize) -> Result<()> {
     }
 }
 
-fn of_bytes(bytes: Vec<u8>) -> Result<DocumentContent> {
+fn detect_content(bytes: Vec<u8>) -> Result<DocumentContent> {
     match bytes.trim_ascii_start().first() {
         Some(b'{' | b'[') => Ok(DocumentContent::Json(String::from_utf8(bytes)?)),
         _ => Ok(DocumentContent::Protobuf(bytes)),

@@ -15,7 +15,7 @@ use proofline_traces::ZstdFrames;
 const BEGINNING: usize = 16;
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
-const NO_ZSTD: &str = "it begins like zstd and is none";
+const NO_ZSTD: &str = "invalid zstd data";
 /// Limit of compression layers: the exporter may compress, and archiving may compress again.
 const LAYERS_MAX: usize = 3;
 

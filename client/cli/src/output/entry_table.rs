@@ -54,7 +54,7 @@ impl EntryRow {
     pub(crate) fn labelled(self, entry: &LogEntry, calls: Option<&WholeCalls>) -> Self {
         let call = calls.and_then(|it| it.containing(self.index));
         Self {
-            state: State::of_entry(entry, call, now_ns()),
+            state: State::from_entry(entry, call, now_ns()),
             ..self
         }
     }

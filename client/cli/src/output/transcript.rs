@@ -40,7 +40,7 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
     let calls = Calls::from_iter(entries);
     let shown_with = |report: &Report| {
         let has_first = calls.attempt_of(report.index).and_then(Call::first_report);
-        let first = has_first.filter(|_| content.of(report.index).is_none());
+        let first = has_first.filter(|_| content.get(report.index).is_none());
         first.unwrap_or(report).index
     };
     let report_of = |entry: &LogEntry| {
@@ -57,7 +57,7 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
 
     let block = |index: u64| {
         content
-            .of(index)
+            .get(index)
             .map(|content| content_block(content, Length::Excerpt))
             .unwrap_or_default()
     };
@@ -65,7 +65,7 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
         format!(
             "  entry {}: {}\n{}",
             entry.index,
-            escape(&DecodedEntry::of(entry).action()),
+            escape(&DecodedEntry::from_entry(entry).action()),
             block(entry.index.0)
         )
     };
@@ -78,7 +78,7 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
             continue;
         };
         let index = entry.index.0;
-        let own = content.of(index);
+        let own = content.get(index);
 
         // A prompt comes before its first call, even if it entered the log later, or belongs to the
         // parent session.
@@ -112,7 +112,7 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
                     }
                     _ => String::new(),
                 };
-                let described = DecodedEntry::of(entry);
+                let described = DecodedEntry::from_entry(entry);
                 let title = format!(
                     "entry {index}: {}  {}{cause}",
                     described.action(),
@@ -129,7 +129,7 @@ pub(crate) fn transcript(entries: &[LogEntry], content: &ContentList) -> String 
             }
             // An outcome whose intent is not in this session.
             Some(Body::ActionOutcome(_))
-                if report_of(entry).is_none() && content.of(index).is_some() =>
+                if report_of(entry).is_none() && content.get(index).is_some() =>
             {
                 text += &format!("\n{}", outcome(entry));
             }

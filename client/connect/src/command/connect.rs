@@ -151,7 +151,7 @@ pub async fn run(
     }
 
     let (relay, config) = arguments.relay(&local)?;
-    let client = RelayClient::anonymous(&RemoteArguments::of(&relay, arguments.use_proxy))?;
+    let client = RelayClient::anonymous(&RemoteArguments::new(&relay, arguments.use_proxy))?;
     let service = service::plan(arguments.service, config.as_ref())?;
 
     // A relay that does not answer is reported by the other way.
@@ -200,7 +200,7 @@ async fn connect_person(
     };
     let installation = Installation::connect(locations, &settings, None)?;
 
-    let is_signed_in = match LoginFile::of(relay)?.token().await {
+    let is_signed_in = match LoginFile::for_relay(relay)?.token().await {
         Ok(token) => client.with_token(token).status(agent).await.is_ok(),
         Err(_) => false,
     };
@@ -459,7 +459,6 @@ fn undo(arguments: &ConnectArguments, locations: &Locations) -> Result<Outcome<C
 
 impl ConnectArguments {
     /// Says why arguments that parse cannot be used.
-    #[must_use]
     pub fn usage_error(&self) -> Option<&'static str> {
         match self.agent {
             Agent::Codex | Agent::GeminiCli if self.print => Some(

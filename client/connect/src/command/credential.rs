@@ -71,7 +71,7 @@ pub async fn run(arguments: &CredentialArguments) -> Result<String> {
 }
 
 async fn exchange(ticket: &Ticket, arguments: &CredentialArguments) -> Result<Answer> {
-    let remote = RemoteArguments::of(&ticket.relay, ticket.use_proxy || arguments.use_proxy);
+    let remote = RemoteArguments::new(&ticket.relay, ticket.use_proxy || arguments.use_proxy);
     let relay = RelayClient::anonymous(&remote)?.with_token(ticket.secret.clone().into());
 
     let body = json!({ "audience": arguments.audience }).to_string();

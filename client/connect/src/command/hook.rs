@@ -113,7 +113,7 @@ async fn answer(arguments: &HookArguments, input: Bytes, is_before_call: bool) -
     if may_sign_in && String::from_utf8_lossy(&answer).contains(NO_TOKEN) {
         bail!(
             "{NO_TOKEN}: {}, or give --token-file",
-            LoginFile::of(address)?.remedy()
+            LoginFile::for_relay(address)?.remedy()
         );
     }
 

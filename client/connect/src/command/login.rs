@@ -67,10 +67,10 @@ pub async fn login(arguments: &LoginArguments) -> Result<String> {
 /// Returns a client with the new token, and the name that the relay has for the person.
 pub(super) async fn sign_in(arguments: &LoginArguments) -> Result<(RelayClient, String)> {
     let relay =
-        RelayClient::anonymous(&RemoteArguments::of(&arguments.relay, arguments.use_proxy))?;
+        RelayClient::anonymous(&RemoteArguments::new(&arguments.relay, arguments.use_proxy))?;
     check_secure(&arguments.relay.parse().context("--relay is not a URL")?)?;
 
-    let file = LoginFile::of(&arguments.relay)?;
+    let file = LoginFile::for_relay(&arguments.relay)?;
     match &arguments.github_actions {
         Some(audience) => file.sign_in_job(audience).await?,
         None => {
@@ -112,7 +112,7 @@ async fn chosen_client(relay: &RelayClient, arguments: &LoginArguments) -> Resul
 /// # Errors
 /// Their file cannot be deleted.
 pub async fn logout(relay: &str) -> Result<String> {
-    Ok(if LoginFile::of(relay)?.sign_out().await? {
+    Ok(if LoginFile::for_relay(relay)?.sign_out().await? {
         "Signed out. Hooks that name this relay block every call until the next sign-in.\n"
     } else {
         "Nobody was signed in for this relay.\n"

@@ -36,7 +36,7 @@ pub fn run(arguments: &SettingsArguments) -> Result<String> {
         None => std::env::current_exe()?.display().to_string(),
     };
     let agent = arguments.agent.agent();
-    let hook = Hook::of_words(agent, &program, relay, None).through_proxy(arguments.use_proxy);
+    let hook = Hook::from_words(agent, &program, relay, None).through_proxy(arguments.use_proxy);
 
     if let (Product::Cursor, Hook::Command(command)) = (arguments.agent, &hook) {
         return Ok(format!("{:#}", cursor::settings(command)));

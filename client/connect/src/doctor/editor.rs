@@ -16,16 +16,16 @@ use crate::{
 pub(super) fn check_cursor() -> Result<Option<(Hook, Check)>> {
     for file in cursor::files()? {
         let text = read(&file)?;
-        let settings = Document::of_file(Format::Json, &file, text.as_deref())?.value()?;
+        let settings = Document::from_file(Format::Json, &file, text.as_deref())?.value()?;
         let found = groups(&settings, cursor::BEFORE_CALL)
             .iter()
-            .find_map(|handler| Some((Hook::of_handler(Agent::ClaudeCode, handler)?, handler)));
+            .find_map(|handler| Some((Hook::from_handler(Agent::ClaudeCode, handler)?, handler)));
         let Some((hook, handler)) = found else {
             continue;
         };
 
         let file = file.display();
-        let check = match faults::of_cursor(handler) {
+        let check = match faults::cursor_fault(handler) {
             Some(fault) => Check::failed(
                 HOOKS,
                 format!(

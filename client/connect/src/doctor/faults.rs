@@ -7,7 +7,7 @@ use crate::{agent::Agent, shell::Shell};
 const FAILS_OPEN: &str = "lets a call run when it fails";
 
 /// Each fault completes the sentence "The hook ...".
-pub(super) fn of_agent(agent: Agent, group: &Value, handler: &Value) -> Vec<String> {
+pub(super) fn agent_faults(agent: Agent, group: &Value, handler: &Value) -> Vec<String> {
     let mut faults = Vec::from_iter(matcher_fault(group));
     if let Some(condition) = handler.get("if") {
         faults.push(format!("runs only if {condition}"));
@@ -17,7 +17,7 @@ pub(super) fn of_agent(agent: Agent, group: &Value, handler: &Value) -> Vec<Stri
     }
 
     faults.extend(syntax_fault(handler));
-    let is_for_powershell = command(handler).map(Shell::of_syntax) == Some(Shell::PowerShell);
+    let is_for_powershell = command(handler).map(Shell::from_syntax) == Some(Shell::PowerShell);
     if agent == Agent::ClaudeCode && is_for_powershell != has(handler, "shell", "powershell") {
         faults.push("is written for another shell than its member `shell` selects".to_owned());
     }
@@ -25,7 +25,7 @@ pub(super) fn of_agent(agent: Agent, group: &Value, handler: &Value) -> Vec<Stri
     let blocks = match agent {
         Agent::ClaudeCode | Agent::Codex => has(handler, "onFailure", "block"),
         Agent::GeminiCli => {
-            command(handler).is_some_and(|line| line.ends_with(Shell::of_syntax(line).or_block()))
+            command(handler).is_some_and(|line| line.ends_with(Shell::from_syntax(line).or_block()))
         }
     };
     if !blocks {
@@ -35,7 +35,7 @@ pub(super) fn of_agent(agent: Agent, group: &Value, handler: &Value) -> Vec<Stri
 }
 
 /// Returns the first fault of a handler in Cursor's form.
-pub(super) fn of_cursor(handler: &Value) -> Option<String> {
+pub(super) fn cursor_fault(handler: &Value) -> Option<String> {
     matcher_fault(handler)
         .or_else(|| syntax_fault(handler))
         .or_else(|| (!has(handler, "failClosed", true)).then(|| FAILS_OPEN.to_owned()))
@@ -55,7 +55,7 @@ fn matcher_fault(entry: &Value) -> Option<String> {
 fn syntax_fault(handler: &Value) -> Option<String> {
     let line = command(handler)?;
     let shell = Shell::running(line);
-    let fits = Shell::of_syntax(line) == shell && line.ends_with(shell.or_block());
+    let fits = Shell::from_syntax(line) == shell && line.ends_with(shell.or_block());
 
     (shell == Shell::PowerShell && !fits).then(|| {
         "is not written for PowerShell, where it does not start or loses its exit code".to_owned()

@@ -21,7 +21,7 @@ pub(super) fn check(layers: &Layers) -> (Option<Hook>, Vec<Check>) {
         Owner::Administrator => faults::reprint(agent.name()),
         Owner::User | Owner::Project => reconnect.clone(),
     };
-    let in_file = faults::of_agent(agent, installed.group, installed.handler)
+    let in_file = faults::agent_faults(agent, installed.group, installed.handler)
         .into_iter()
         .map(|fault| format!("The hook in {file} {fault}. {remedy}"));
     let mut checks: Vec<_> = in_file

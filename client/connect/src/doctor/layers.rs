@@ -47,7 +47,7 @@ impl Layers {
         let mut layers = Vec::new();
         for Source { file, owner, doubt } in sources(locations, &environment)? {
             let Some(text) = read(&file)? else { continue };
-            let value = Document::of_file(agent.format(), &file, Some(&text))?.value()?;
+            let value = Document::from_file(agent.format(), &file, Some(&text))?.value()?;
 
             let json_error = serde_json::from_str::<Value>(text.trim_start_matches('\u{feff}'))
                 .err()
@@ -98,7 +98,7 @@ impl Layers {
                                 group,
                                 handler,
                                 position: (group_index, handler_index),
-                                hook: Hook::of_handler(self.agent, handler)?,
+                                hook: Hook::from_handler(self.agent, handler)?,
                             })
                         })
                 })
@@ -140,7 +140,7 @@ fn distrusted_in(locations: &Locations, environment: &Environment) -> Result<Opt
         .path("GEMINI_CLI_TRUSTED_FOLDERS_PATH")
         .unwrap_or_else(|| locations.settings.with_file_name("trustedFolders.json"));
     let folders =
-        Document::of_file(locations.agent.format(), &file, read(&file)?.as_deref())?.value()?;
+        Document::from_file(locations.agent.format(), &file, read(&file)?.as_deref())?.value()?;
 
     let applies = |(folder, level): &(&String, &Value)| {
         let folder = Path::new(folder);

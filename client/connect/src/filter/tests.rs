@@ -254,7 +254,7 @@ fn result_with_too_many_owners_is_dropped_and_its_outcome_kept() {
     );
 
     assert!(item.content.is_empty(), "{outcome:?}");
-    assert!(DroppedPayload::of(&outcome.payloads[0]).is_some());
+    assert!(DroppedPayload::from_commitment(&outcome.payloads[0]).is_some());
 }
 
 #[test]

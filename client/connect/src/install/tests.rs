@@ -124,7 +124,7 @@ fn install_keeps_lines_and_undo_restores_bytes() {
         assert!(!after.contains(TOKEN), "{after}");
         for event in agent.events() {
             assert!(
-                Hook::of_handler(
+                Hook::from_handler(
                     agent,
                     &groups(&home.value(), event).last().unwrap()["hooks"][0]
                 )

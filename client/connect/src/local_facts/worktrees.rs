@@ -40,7 +40,7 @@ pub(super) struct Worktree {
 }
 
 /// Returns the worktrees of the repository around `cwd`, and those in which a command of the call may run.
-pub(super) fn of_call(cwd: &Path, input: &Value) -> Vec<Worktree> {
+pub(super) fn find(cwd: &Path, input: &Value) -> Vec<Worktree> {
     let siblings = Worktree::around(cwd)
         .map(|own| own.siblings())
         .unwrap_or_default();
@@ -215,7 +215,7 @@ mod tests {
         assert!(made.unwrap().status.success());
 
         let input = json!({ "command": "cd ../shop/vendor; cd lib && git push" });
-        let found = of_call(&directory.path().join("fix"), &input);
+        let found = find(&directory.path().join("fix"), &input);
 
         let described = found.iter().map(|it| {
             let root = it.root.strip_prefix(&directory).unwrap();

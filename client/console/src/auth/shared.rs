@@ -116,7 +116,7 @@ impl SignInGate {
     async fn begin(&self, next: &str) -> Result<Response> {
         let (address, attempt) = self.provider.begin().await?;
 
-        let kept = QueryParams::of("state", &attempt.state)
+        let kept = QueryParams::single("state", &attempt.state)
             .and("nonce", attempt.nonce)
             .and("verifier", attempt.verifier)
             .and("next", next);
@@ -229,7 +229,7 @@ fn unauthorized(request: &Request) -> Response {
         .as_ref()
         .and_then(Uri::path_and_query)
         .map_or("/", |path| local(path.as_str()));
-    let address = format!("/sign-in?{}", QueryParams::of("next", next));
+    let address = format!("/sign-in?{}", QueryParams::single("next", next));
 
     // The content policy would block a redirect to the provider that follows a form.
     let onward = is_page(request).then(|| [(REFRESH, format!("0; url={address}"))]);

@@ -12,9 +12,8 @@ use maud::{Markup, html};
 use proofline_index::{Activity, Counts, Period};
 use proofline_proto::v1::{self, Dimension, TargetKind};
 use proofline_verifier::{
-    LogEntry,
+    LogEntry, format_rfc3339,
     model::{AccessFinding, AgentAccess, Moment, Uses},
-    rfc3339_of_nanoseconds,
 };
 use proofline_views::review::analysis::AccessReview;
 use proofline_views::{
@@ -125,7 +124,7 @@ impl Screen for AgentScreen {
         };
         view.update(|screen| screen.from_unix_ns = from);
 
-        let query = QueryParams::of("agent", id)
+        let query = QueryParams::single("agent", id)
             .and("direction", "none")
             .and("depth", 0)
             .and("from", view.read(Self::review_start));
@@ -188,13 +187,13 @@ impl Screen for AgentScreen {
 
         let review = html! {
             form.fields action="/agent" {
-                (html::hidden(&QueryParams::of("id", id).and("range", at.query.text("range")).and("tenant", &at.tenant)))
+                (html::hidden(&QueryParams::single("id", id).and("range", at.query.text("range")).and("tenant", &at.tenant)))
                 (at.time_field("From (UTC)", "from"))
                 button { "Review" }
             }
             (self.lineage.problems())
             p {
-                a href=(at.address("/calls", &QueryParams::of("agent", id).and("from", self.review_start()))) { "In this period" }
+                a href=(at.address("/calls", &QueryParams::single("agent", id).and("from", self.review_start()))) { "In this period" }
                 ": " (self.lineage.call_counts(|_| true))
             }
             (self.rules(at))
@@ -222,12 +221,12 @@ impl Screen for AgentScreen {
                 (self.activity.panel("Calls over time", |activity| {
                     html! {
                         div.toolbar { (chart::range_tabs(at)) }
-                        (chart::actions(at, activity, &QueryParams::of("agent", id)))
+                        (chart::actions(at, activity, &QueryParams::single("agent", id)))
                     }
                 }))
             }
             (panel("Sessions and limits", self.lineage.basis(), self.limits.show(|limits| {
-                limits::plots(at, (limits, self.limits.basis()), &self.lineage)
+                limits::plots(at, limits, self.limits.basis(), &self.lineage)
             })))
             (panel("Access review", self.lineage.basis(), review))
         };
@@ -365,9 +364,7 @@ fn registration(at: &RequestContext, agent: Option<&Agent>) -> Markup {
 
 impl AgentScreen {
     fn review_start(&self) -> String {
-        self.from_unix_ns
-            .map(rfc3339_of_nanoseconds)
-            .unwrap_or_default()
+        self.from_unix_ns.map(format_rfc3339).unwrap_or_default()
     }
 
     /// Lists the rules that matched its calls.
@@ -380,7 +377,8 @@ impl AgentScreen {
                 .for_each(|rule| *counts.entry(rule).or_default() += 1);
         }
 
-        let own = QueryParams::of("agent", at.query.text("id")).and("from", self.review_start());
+        let own =
+            QueryParams::single("agent", at.query.text("id")).and("from", self.review_start());
         html! {
             @if !counts.is_empty() {
                 p {
@@ -399,8 +397,8 @@ impl AgentScreen {
             index: u64::MAX,
             unix_ns: now_ns(),
         };
-        let review = &AccessReview::of(entries.clone(), &known.grants, now);
-        let access = AgentAccess::of_entries(entries, &known.grants);
+        let review = &AccessReview::from_entries(entries.clone(), &known.grants, now);
+        let access = AgentAccess::from_entries(entries, &known.grants);
 
         // Without any purpose there is one finding, and the rows only list what was used.
         let ungranted = if review.purposes.is_empty() {

@@ -224,7 +224,7 @@ impl Screen for ApprovalsScreen {
             return Ok(());
         }
 
-        let query = QueryParams::of("session", session)
+        let query = QueryParams::single("session", session)
             .and("direction", "none")
             .and("depth", 0);
         view.trace(|screen| &mut screen.lineage, &query).await
@@ -380,8 +380,8 @@ impl ApprovalsScreen {
     fn prompt(&self, at: &RequestContext, intent_index: u64) -> Markup {
         let prompt = self
             .content
-            .of(intent_index)
-            .map(|call| self.content.of(call.prompt_index?.0));
+            .get(intent_index)
+            .map(|call| self.content.get(call.prompt_index?.0));
         html! {
             (self.content.button(at, "Show prompt and earlier commands", self.with_content()))
             @match prompt {
@@ -486,7 +486,7 @@ impl ApprovalsScreen {
 
                 @for rule in &request.rules {
                     dt { "Rule" }
-                    dd { (at.name(Dimension::Rule, rule)) " " (text(self.words.of(rule))) }
+                    dd { (at.name(Dimension::Rule, rule)) " " (text(self.words.get(rule))) }
                 }
                 @if let Some(person) = &request.requester {
                     dt { "On behalf of" }

@@ -31,7 +31,7 @@ impl Screen for AuditScreen {
         let quarters: Vec<_> = Period::recent_quarters(now_ns()).take(QUARTERS).collect();
         let current = quarters.first().map_or("", String::as_str);
         let chosen = at.flash.typed.all("framework");
-        let hidden = QueryParams::of("audit", "pack")
+        let hidden = QueryParams::single("audit", "pack")
             .and("tenant", &at.tenant)
             .and("back", at.refresh_address());
 

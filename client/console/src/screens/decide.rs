@@ -370,7 +370,7 @@ impl CommandPreview {
             let Some((dimension, value)) = target.as_ref().and_then(traced_key) else {
                 return Ok(());
             };
-            let query = trace::below(QueryParams::of(dimension_name(dimension), value))
+            let query = trace::below(QueryParams::single(dimension_name(dimension), value))
                 .and("kind", "session");
             view.trace(|screen| &mut screen.preview().lineage, &query)
                 .await

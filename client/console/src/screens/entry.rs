@@ -70,7 +70,7 @@ impl Screen for EntryScreen {
             .filter(|session| is_action && session.tenant_id == view.tenant);
         let with_content = vec![proven.entry.clone()];
 
-        let mut call = Vec::from_iter(CallRow::of(&proven.entry));
+        let mut call = Vec::from_iter(CallRow::from_entry(&proven.entry));
         RuleCatalog::load(&call, view.connection())
             .await
             .narrow_all(&mut call);
@@ -91,7 +91,7 @@ impl Screen for EntryScreen {
         let Some(session) = session else {
             return Ok(());
         };
-        let query = QueryParams::of("session", &session.session_id)
+        let query = QueryParams::single("session", &session.session_id)
             .and("direction", "none")
             .and("depth", 0);
         view.trace(|screen| &mut screen.lineage, &query).await?;
@@ -176,15 +176,15 @@ impl Screen for EntryScreen {
             p.lead {
                 (html::what(entry)) " at " (time(happened(entry))) (html::lateness(entry))
                 " "
-                @if let Some(state) = State::of_entry(entry, call, now_ns()) { (html::state(state, state)) }
+                @if let Some(state) = State::from_entry(entry, call, now_ns()) { (html::state(state, state)) }
             }
             @if let Some(call) = call { (self.whole_call(at, call)) }
             (self.findings(entry))
             div.actions {
-                (export::button(at, &QueryParams::of("index", index), "Export proof"))
+                (export::button(at, &QueryParams::single("index", index), "Export proof"))
                 @if let Some(tenant) = other_tenant {
                     a.button
-                        href={ "/entry?" (QueryParams::of("index", index).and("tenant", tenant)) }
+                        href={ "/entry?" (QueryParams::single("index", index).and("tenant", tenant)) }
                     {
                         "Open in tenant " (text(tenant))
                     }
@@ -229,7 +229,7 @@ impl EntryScreen {
                 p.deciding[decides(finding)] {
                     @if decides(finding) { "Decided by " }
                     strong { (text(&finding.rule_id)) } " " (html::severity(finding.severity()))
-                    " " (text(self.words.of(&finding.rule_id)))
+                    " " (text(self.words.get(&finding.rule_id)))
                 }
             }
         };
@@ -277,7 +277,7 @@ impl EntryScreen {
             .proven
             .as_ref()
             .and_then(|it| self.lineage.calls().containing(it.entry.index.0));
-        let answers = call.map(|it| ApprovalAnswer::of_call(it, self.lineage.entries.values()));
+        let answers = call.map(|it| ApprovalAnswer::for_call(it, self.lineage.entries.values()));
         let rows = html! {
             @for (name, found) in self.chain.iter().flat_map(|chain| &chain.links) {
                 tr {

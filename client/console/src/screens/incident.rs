@@ -11,9 +11,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result};
 use proofline_proto::v1::{self, TargetKind, command::Action};
 use proofline_verifier::{
-    LogEntry, RAN_DESPITE_BLOCK, dimension_name,
+    LogEntry, RAN_DESPITE_BLOCK, dimension_name, format_rfc3339,
     model::{self, call},
-    rfc3339_of_nanoseconds,
 };
 use proofline_views::{
     self as views, Listing,
@@ -282,7 +281,7 @@ fn actor(at: &RequestContext, entry: &LogEntry) -> Result<v1::Target> {
 /// Reconciles the targets' logs, once for the incident and its containments.
 async fn check_targets(view: &View<IncidentScreen>) -> Result<()> {
     let (reach, walk) = view.read(|screen| {
-        let mut reach = IncidentReach::of(screen.containments());
+        let mut reach = IncidentReach::from_containments(screen.containments());
         screen
             .lineage
             .entries
@@ -425,7 +424,7 @@ impl IncidentScreen {
             period
                 .into_iter()
                 .fold(trace::below(params), |params, (name, bound)| {
-                    params.and(name, bound.map(rfc3339_of_nanoseconds).unwrap_or_default())
+                    params.and(name, bound.map(format_rfc3339).unwrap_or_default())
                 }),
         )
     }

@@ -309,7 +309,7 @@ impl OverviewScreen {
 }
 
 fn since(activity: &Activity) -> QueryParams {
-    QueryParams::of("from", chart::minute(activity.period.from_unix_ns()))
+    QueryParams::single("from", chart::minute(activity.period.from_unix_ns()))
 }
 
 fn agents(at: &RequestContext, totals: &Totals, none: &str) -> Markup {

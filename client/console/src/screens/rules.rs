@@ -141,7 +141,7 @@ fn in_force(
     calls: Option<&BTreeMap<String, u64>>,
 ) -> Markup {
     let from = chart::period(&at.query).map(|it| chart::minute(it.from_unix_ns()));
-    let since = QueryParams::of("from", from.unwrap_or_default());
+    let since = QueryParams::single("from", from.unwrap_or_default());
     let rows = html! {
         @for (rule, count) in &active.rules {
             tr data-key=(rule.id) {

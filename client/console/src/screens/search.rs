@@ -300,7 +300,7 @@ impl SearchScreen {
 }
 
 fn own_entries() -> QueryParams {
-    QueryParams::of("direction", "none").and("depth", 0)
+    QueryParams::single("direction", "none").and("depth", 0)
 }
 
 impl Found {
@@ -388,7 +388,7 @@ impl Found {
                     tr {
                         td {}
                         td colspan="4" {
-                            @let query = QueryParams::of("q", typed).and("kind", name);
+                            @let query = QueryParams::single("q", typed).and("kind", name);
                             a href=(at.address("/search", &query)) {
                                 "Show " (count(matches)) " " (label.to_lowercase())
                             }

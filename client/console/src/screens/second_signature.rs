@@ -57,7 +57,7 @@ impl Screen for CommandFileScreen {
         if let Ok(activation @ (Action::ActivateRules(_) | Action::ActivateExceptions(_))) =
             file.as_ref().map(CommandFile::action)
         {
-            let changes = RuleChanges::of_command(activation, view.connection()).await;
+            let changes = RuleChanges::from_command(activation, view.connection()).await;
             view.update(|screen| {
                 screen.rule_changes = Some(changes.map_err(|error| view.error(&error)))
             });
@@ -175,7 +175,7 @@ fn content(file: &CommandFile) -> Markup {
 
 impl CommandFileScreen {
     fn next_step(&self, at: &RequestContext, file: &CommandFile) -> Markup {
-        let flash = QueryParams::of("flash", at.query.text("flash"));
+        let flash = QueryParams::single("flash", at.query.text("flash"));
         let name = if let Action::Release(release) = file.action() {
             format!("release-{}", release.containment_id)
         } else {

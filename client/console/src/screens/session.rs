@@ -36,7 +36,7 @@ pub(super) struct SessionScreen {
 }
 
 fn lineage_query(at: &RequestContext) -> QueryParams {
-    trace::below(QueryParams::of("session", at.query.text("id"))).and("kind", "session")
+    trace::below(QueryParams::single("session", at.query.text("id"))).and("kind", "session")
 }
 
 impl Screen for SessionScreen {
@@ -106,7 +106,10 @@ impl Screen for SessionScreen {
         let id = at.query.text("id");
         let lineage = &self.lineage;
         let timeline = Timeline::new(lineage, &at.tenant, id);
-        let lineage_address = at.address("/lineage", &trace::below(QueryParams::of("session", id)));
+        let lineage_address = at.address(
+            "/lineage",
+            &trace::below(QueryParams::single("session", id)),
+        );
 
         let body = html! {
             div data-key="state" {

@@ -90,7 +90,7 @@ impl Screen for SessionsScreen {
 
         view.fill(
             |screen| &mut screen.containment,
-            view.fetch(ContainmentIndex::of_sessions(
+            view.fetch(ContainmentIndex::for_sessions(
                 &view.tenant,
                 ids,
                 view.connection(),
@@ -162,7 +162,7 @@ impl Screen for SessionsScreen {
 impl SessionsScreen {
     fn list(&self, at: &RequestContext, page: &Page<SessionRow>) -> Markup {
         let exported = page.rows.iter().fold(
-            QueryParams::of("direction", "none").and("depth", 0),
+            QueryParams::single("direction", "none").and("depth", 0),
             |params, session| params.and("session", &session.id),
         );
         let rows = html! {
@@ -177,7 +177,7 @@ impl SessionsScreen {
                     a href=(at.refresh_address()) { (html::count(*count, "new event")) }
                     " since this list. The newest is in "
                     (at.name(Dimension::Session, session_of(newest))) ": " (html::what(newest)) " "
-                    (at.labelled(State::of_entry(newest, None, 0), newest))
+                    (at.labelled(State::from_entry(newest, None, 0), newest))
                 } @else if !page.rows.is_empty() {
                     span.muted { "Open a session for its proof." }
                 }
@@ -243,7 +243,7 @@ impl SessionsScreen {
                     }
                 }
                 td {
-                    @let own = QueryParams::of("session", &session.id).and("without-sub-agents", 1);
+                    @let own = QueryParams::single("session", &session.id).and("without-sub-agents", 1);
                     a href=(at.address("/calls", &own)) { (number(session.actions)) }
                     @if session.denied > 0 {
                         " " (badge(Tone::Bad, format!("{} denied", number(session.denied))))

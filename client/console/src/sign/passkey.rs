@@ -47,7 +47,7 @@ pub(super) async fn link(at: &RequestContext, action: &Action) -> Result<String>
         found.read_arguments(at.connection()).await?;
     }
 
-    let back = QueryParams::of("tenant", &at.tenant).and("back", at.query.text("back"));
+    let back = QueryParams::single("tenant", &at.tenant).and("back", at.query.text("back"));
     // If the person cancels, the form gets these back.
     let back = ["reason", "verdict", "cause", "severity", "containment"]
         .into_iter()

@@ -47,7 +47,6 @@ impl TenantFilter {
     }
 
     /// Returns whether [`Self::check_keys`] has succeeded.
-    #[must_use]
     pub fn has_checked_keys(&self) -> bool {
         self.cache().ledger.is_some()
     }
@@ -75,7 +74,6 @@ impl TenantFilter {
     }
 
     /// Returns the mark for a batch that has passed this filter; `None` until the ledger takes marks.
-    #[must_use]
     pub fn mark(&self) -> Option<v1::FilterMark> {
         let cache = self.cache();
         let ledger = cache.ledger.as_ref().filter(|it| it.takes_marks)?;
@@ -87,7 +85,6 @@ impl TenantFilter {
     }
 
     /// Returns the fingerprints of the keys that the ledger lists, and that this program lacks.
-    #[must_use]
     pub fn lacking_keys(&self) -> Vec<String> {
         let cache = self.cache();
         let Some(ledger) = &cache.ledger else {
@@ -140,7 +137,6 @@ impl TenantFilter {
 }
 
 /// Describes each key that the ledger lists for a tenant, and that is not among `own`.
-#[must_use]
 pub fn lacking_keys(list: &v1::PseudonymKeyList, own: &[PseudonymKey]) -> Vec<String> {
     let is_own = |listed: &v1::ListedKey| {
         own.iter()

@@ -22,8 +22,8 @@ pub(super) struct Share<'a> {
 
 impl<'a> From<&'a Call> for Share<'a> {
     fn from(call: &'a Call) -> Self {
-        let is_denied = call.strictest().map(CallVerdict::of) == Some(CallVerdict::Deny);
-        let mut verdicts = call.reports.iter().map(CallVerdict::of);
+        let is_denied = call.strictest().map(CallVerdict::from_report) == Some(CallVerdict::Deny);
+        let mut verdicts = call.reports.iter().map(CallVerdict::from_report);
         let is_held = verdicts.any(|it| it.stops() && it != CallVerdict::Deny);
         Self {
             counts: [!call.reports.is_empty(), is_denied, is_held].map(i64::from),

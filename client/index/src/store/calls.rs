@@ -423,8 +423,8 @@ fn columns(mut call: Call) -> (u8, u8, Vec<u8>) {
     let verdicts = call
         .reports
         .iter()
-        .fold(0, |bits, it| bits | 1 << CallVerdict::of(it) as u8);
-    let (outcome, _) = CallOutcome::of(&call);
+        .fold(0, |bits, it| bits | 1 << CallVerdict::from_report(it) as u8);
+    let (outcome, _) = CallOutcome::from_call(&call);
     call.session.clear();
     (verdicts, outcome as u8, call.encode_to_vec())
 }

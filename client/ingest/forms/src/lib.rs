@@ -94,9 +94,6 @@ pub enum FormError {
 }
 
 /// Converts a protobuf message to JSON.
-///
-/// # Errors
-/// [`FormError`].
 pub fn to_json(name: &str, message: &impl Message) -> Result<Json, FormError> {
     bytes_to_json(name, &message.encode_to_vec())
 }
@@ -107,9 +104,6 @@ fn bytes_to_json(name: &str, bytes: &[u8]) -> Result<Json, FormError> {
 }
 
 /// Parses a protobuf message from JSON.
-///
-/// # Errors
-/// [`FormError`].
 pub fn from_json<M: Message + Default>(name: &str, json: &Json) -> Result<M, FormError> {
     let message = message_from_json(&descriptor(name)?, json, name)?;
     Ok(M::decode(message.encode_to_vec().as_slice())?)

@@ -9,7 +9,6 @@ use crate::descriptor;
 /// Describes a command by its protobuf name, the id of its subject (the last word of that name),
 /// and its reason. `revoke_agent` gives `revoke agent billing: key lost`. Returns `None` for a
 /// command that this build does not know.
-#[must_use]
 pub fn command_phrase(message: &v1::Command) -> Option<String> {
     let command = DynamicMessage::decode(
         descriptor("Command").ok()?,

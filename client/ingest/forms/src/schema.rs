@@ -15,9 +15,6 @@ pub struct MessageSchema {
 }
 
 /// Returns the JSON Schema (draft 2020-12) of a message's JSON form.
-///
-/// # Errors
-/// [`FormError::NoMessage`].
 pub fn json_schema(name: &str) -> Result<MessageSchema, FormError> {
     let mut definitions = Map::new();
     let root = message_schema(&descriptor(name)?, &mut definitions)?;

@@ -77,7 +77,6 @@ type Repair = fn(&[u8]) -> Vec<u8>;
 
 /// Returns the records in a JSON document. A bad one costs no other. `repair` does for a record in
 /// a text what the caller has done for the document.
-#[must_use]
 pub fn read(document: &Value, repair: Repair) -> Records {
     Unwrapper { depth: 0, repair }.records(Fields(document))
 }

@@ -47,7 +47,6 @@ pub enum CredentialIds {
 
 impl AuditMapping {
     /// Returns why a request is not worth a permanent entry.
-    #[must_use]
     pub fn noise(&self, request: &Request) -> Option<&'static str> {
         let name = request.identity.as_ref().map_or("", Identity::name);
         let matches = |pattern: &String| {
@@ -120,7 +119,6 @@ impl AuditMapping {
 
     /// Returns the gap that a lost record leaves. Only a keyed hash of its remains enters the log:
     /// the id, by which the ledger recognizes a repeat.
-    #[must_use]
     pub fn gap(&self, remains: &[u8]) -> v1::Event {
         let mut id = [0; 16];
         blake3::Hasher::new_keyed(&self.digest_key)
@@ -269,7 +267,7 @@ impl AuditMapping {
         let credential_id = if is_readable {
             self.bounded(id, ID_BYTES_MAX)
         } else {
-            digest::of_credential(&self.digest_key, id)
+            digest::credential_digest(&self.digest_key, id)
         };
 
         v1::Credential {
@@ -290,7 +288,7 @@ impl AuditMapping {
             .rmatch_indices('/')
             .find(|(at, _)| *at < bytes_max / 2);
         let start = slash.and_then(|(at, _)| text.get(..=at)).unwrap_or("");
-        format!("{start}#{}", digest::of_text(&self.digest_key, text))
+        format!("{start}#{}", digest::text_digest(&self.digest_key, text))
     }
 }
 

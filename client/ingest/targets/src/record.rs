@@ -105,7 +105,6 @@ pub enum RecordError {
 
 impl AuditRecord {
     /// Returns the text of an unreadable record, whichever order a wrapper gave its members.
-    #[must_use]
     pub fn remains(mut record: Value) -> String {
         record.sort_all_objects();
         record.to_string()
@@ -124,7 +123,6 @@ impl Access {
 }
 
 impl Format {
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Kubernetes => "kubernetes",

@@ -39,7 +39,6 @@ const SHOWN_CHARACTERS_MAX: usize = 60;
 
 /// Returns whether an intent that the ledger has allowed must still be refused: it is unreadable,
 /// and no person has approved it. Rules that do not know the tag would otherwise let it through.
-#[must_use]
 pub fn needs_refusal(intent: &v1::ActionIntent, findings: &[v1::Finding]) -> bool {
     let is_unreadable = intent
         .resources
@@ -69,7 +68,6 @@ const UNITS: &str = "minor_units";
 
 impl UnreadableValue {
     /// Says what the caller can do about it.
-    #[must_use]
     pub fn remedy(&self) -> &'static str {
         match self.path.as_str() {
             RECORD => "Look up the record again.",
@@ -164,7 +162,6 @@ pub struct CallReading {
 
 impl CallReading {
     /// Tags an agent's shell call with the audiences that it can write to, so that an approver sees them.
-    #[doc(hidden)]
     pub fn tag_writing_scopes(&mut self, map: &ToolMap, agent: &str, apply_version: u32) {
         let intent = &mut self.meaning.intent;
         let audiences = map.shell_audiences(agent);
@@ -186,7 +183,6 @@ pub struct CallEffects {
 impl CallEffects {
     /// Takes the number of records that the call's reporter states, if that is more, or if the map
     /// could not count them.
-    #[must_use]
     pub fn with_stated_records(mut self, stated: u64) -> Self {
         let is_known = |access: &v1::DataAccess| {
             access
@@ -219,7 +215,6 @@ pub struct CallClassifier<'a> {
 
 impl<'a> CallClassifier<'a> {
     /// Begins with nothing known. Users of `issuer` become subjects as `pseudonyms` says.
-    #[must_use]
     pub fn new(map: &'a ToolMap, issuer: &'a str, pseudonyms: &'a Pseudonyms) -> Self {
         Self {
             map,
@@ -238,14 +233,12 @@ impl<'a> CallClassifier<'a> {
     }
 
     /// Resolves paths in a workspace. Without one, relative paths count as outside the project.
-    #[must_use]
     pub fn in_workspace(self, workspace: Workspace) -> Self {
         Self { workspace, ..self }
     }
 
     /// Leaves the users for which `keeps` is true as they are, for a later filter that gives them
     /// their pseudonyms.
-    #[must_use]
     pub fn keeping(self, keeps: fn(&str) -> bool) -> Self {
         Self {
             subjects: SubjectMapper {
@@ -257,7 +250,6 @@ impl<'a> CallClassifier<'a> {
     }
 
     /// Takes what the server says of the tool that is called.
-    #[must_use]
     pub fn with_hints(self, hints: Option<&'a ToolHints>) -> Self {
         Self { hints, ..self }
     }
@@ -265,7 +257,6 @@ impl<'a> CallClassifier<'a> {
     /// Marks a built-in tool's call as not understood if it has a command or a path, and the map
     /// does not say where. This suits coding agents, whose tools act on the machine, and whose
     /// hooks other editors run too.
-    #[must_use]
     pub fn holding_unmapped(self) -> Self {
         Self {
             holds_unmapped: true,
@@ -275,7 +266,6 @@ impl<'a> CallClassifier<'a> {
 
     /// Says that the session may have seen records that are not given. A call that reads `known`
     /// and finds none then counts as unreadable.
-    #[must_use]
     pub fn lacking_records(self) -> Self {
         Self {
             lacks_records: true,
@@ -285,7 +275,6 @@ impl<'a> CallClassifier<'a> {
 
     /// Takes the name under which the model sees the call's tool, and a rule that knows the tool by
     /// that name alone. If there is such a rule or map, it would not apply, so the call is unreadable.
-    #[must_use]
     pub fn with_alias(self, call: &Call<'_>, alias: &str, rule: Option<&str>) -> Self {
         let is_mapped_by_alias = !self.knows(call) && self.map.find(call.server, alias).is_some();
         let lapsed_name = match rule {
@@ -299,19 +288,16 @@ impl<'a> CallClassifier<'a> {
     }
 
     /// Begins with the records that earlier results showed, by the URIs of their resources.
-    #[must_use]
     pub fn with_records(self, known: BTreeMap<String, Value>) -> Self {
         Self { known, ..self }
     }
 
     /// Returns the newest record of each resource.
-    #[must_use]
     pub fn into_records(self) -> BTreeMap<String, Value> {
         self.known
     }
 
     /// Returns the URIs of the resources whose records a call sees as `known`.
-    #[must_use]
     pub fn record_uris(&self, call: &Call<'_>) -> Vec<String> {
         let before = CallValues {
             arguments: call.arguments,
@@ -327,13 +313,11 @@ impl<'a> CallClassifier<'a> {
     }
 
     /// Tells whether the map says what a tool does.
-    #[must_use]
     pub fn knows(&self, call: &Call<'_>) -> bool {
         self.spec(call).is_some()
     }
 
     /// Returns the currency of a call's amount; empty if the map names none.
-    #[must_use]
     pub fn currency(&self, call: &Call<'_>) -> &str {
         let amount = self.spec(call).and_then(|tool| tool.amount.as_ref());
         amount.map_or("", |amount| &amount.currency)
@@ -341,14 +325,12 @@ impl<'a> CallClassifier<'a> {
 
     /// Classifies a call before it runs. A tool that is not in the map gets a plain tool-call
     /// intent.
-    #[must_use]
     pub fn intend(&mut self, call: &Call<'_>) -> CallIntent {
         self.intend_checked(call).0
     }
 
     /// Like [`Self::intend`], and returns the values for which the intent has the tag
     /// [`UNREADABLE`].
-    #[must_use]
     pub fn intend_checked(&mut self, call: &Call<'_>) -> (CallIntent, Vec<UnreadableValue>) {
         let CallReading {
             meaning,
@@ -359,7 +341,6 @@ impl<'a> CallClassifier<'a> {
     }
 
     /// Like [`Self::intend_checked`], and finds the call's targets.
-    #[must_use]
     pub fn read(&self, call: &Call<'_>) -> CallReading {
         let (server, name) = name::split(call.server, call.tool);
         let mut tool = v1::Tool {
@@ -492,7 +473,6 @@ impl<'a> CallClassifier<'a> {
     }
 
     /// Like [`Self::happen`], for a call of which only the recorded intent is known.
-    #[doc(hidden)]
     pub fn happen_as_intended(
         &self,
         intent: &v1::ActionIntent,

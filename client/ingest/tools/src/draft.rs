@@ -17,7 +17,6 @@ const HEADER: &str = "\
 
 /// Returns the text of a map for these elements of `tools/list`, each with its `name`. With a
 /// server, the map applies only to that one.
-#[must_use]
 pub fn draft_map(server: Option<&str>, definitions: &[(&str, &Value)]) -> String {
     let table = server.map_or_else(
         || "tool".to_owned(),
@@ -36,7 +35,7 @@ pub fn draft_map(server: Option<&str>, definitions: &[(&str, &Value)]) -> String
 }
 
 fn lines(name: &str, definition: &Value) -> Vec<String> {
-    let hints = ToolHints::of_definition(definition);
+    let hints = ToolHints::from_definition(definition);
     let named = verb_by_name(name);
     let tier = hints.tier(name);
     let has_amount = definition

@@ -402,7 +402,7 @@ impl<'a> Walker<'a> {
         }
         self.depth += 1;
         let output = if self.run_indirect(program, words, context) {
-            self.effects.note_unread_code();
+            self.effects.mark_unread_code();
             Stream::Unknown
         } else {
             self.run_program(program, words, context)

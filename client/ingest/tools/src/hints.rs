@@ -45,8 +45,7 @@ pub(crate) enum ArgumentRole {
 
 impl ToolHints {
     /// Reads an element of the result of `tools/list`: its `annotations` and `inputSchema`.
-    #[must_use]
-    pub fn of_definition(definition: &Value) -> Self {
+    pub fn from_definition(definition: &Value) -> Self {
         let hint = |name: &str| definition.get("annotations")?.get(name)?.as_bool();
         let arguments = definition
             .get("inputSchema")
@@ -60,7 +59,6 @@ impl ToolHints {
     }
 
     /// Returns the strictest that a definition could say, for one that was not seen.
-    #[must_use]
     pub fn strictest() -> Self {
         Self {
             read_only: Some(false),
@@ -71,7 +69,6 @@ impl ToolHints {
     }
 
     /// Returns one name for a tool, however an agent spells it and its server.
-    #[must_use]
     pub fn key(server: &str, tool: &str) -> String {
         let (server, tool) = name::split(server, tool);
         format!("{}\n{tool}", name::normalize(server))

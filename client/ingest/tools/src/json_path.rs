@@ -206,7 +206,6 @@ impl JsonPath {
 
 /// Returns whether a parser that ignores case would take one name for another. Go's also takes the
 /// Kelvin sign for a k, and the long s for an s.
-#[must_use]
 pub fn differs_only_in_case(name: &str, other: &str) -> bool {
     fn folded(text: &str) -> impl Iterator<Item = char> {
         text.chars()

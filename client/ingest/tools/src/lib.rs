@@ -85,5 +85,4 @@ pub use selection::{LOG_PREFIX, MapChoice, MapSelection, SelectionError};
 pub use target::{CallTargets, ResultTrust, Target};
 pub use token::TokenPolicy;
 pub use workspace::Workspace;
-#[doc(hidden)]
 pub use workspace::{UnsavedWork, Worktree};

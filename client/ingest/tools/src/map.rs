@@ -127,7 +127,6 @@ impl ToolMap {
 
     /// Returns the shipped map of a name: the tools of an agent with those of well-known MCP
     /// servers, and what shell commands and files mean.
-    #[must_use]
     pub fn shipped(name: &str) -> Option<Self> {
         let (_, own) = SHIPPED.iter().find(|(known, _)| *known == name)?;
         Some(COMMON_MAP.clone()?.with(own.parse().ok()?))
@@ -135,7 +134,6 @@ impl ToolMap {
 
     /// Returns the files that make up a shipped map, in order: each name without its extension, and
     /// its text.
-    #[must_use]
     pub fn shipped_files(name: &str) -> Option<[(&'static str, &'static str); 4]> {
         let own = SHIPPED.iter().find(|(known, _)| *known == name)?;
         let [programs, conditions, servers] = COMMON_FILES;
@@ -144,7 +142,6 @@ impl ToolMap {
 
     /// Adds another map: what it says of a tool or under the name of a condition takes the place of
     /// what this one says, and what it says of a program is added.
-    #[must_use]
     pub fn with(mut self, later: Self) -> Self {
         self.warnings.extend(later.impossible_names());
         self.warnings.extend(later.warnings);
@@ -181,7 +178,6 @@ impl ToolMap {
     ///
     /// # Errors
     /// If the paths are too many or too long for a pattern.
-    #[doc(hidden)]
     pub fn with_credentials(
         self,
         files: &[String],
@@ -212,7 +208,6 @@ impl ToolMap {
     }
 
     /// Gives every intent an outline. Only a log of apply version 4 accepts that.
-    #[must_use]
     pub fn with_outlines(self) -> Self {
         Self {
             has_outlines: true,
@@ -251,7 +246,6 @@ impl ToolMap {
     }
 
     /// Says what to do about the tools that have a currency, and no `minor_units`.
-    #[must_use]
     pub fn missing_units(&self) -> Option<String> {
         let lacks = |spec: &ToolSpec| spec.amount.as_ref().is_some_and(|it| it.lacks_units);
         let tools = self.all_tools().filter(|(_, spec)| lacks(spec));
@@ -285,7 +279,6 @@ impl ToolMap {
     }
 
     /// Returns a sentence for each name in the map that no call can have.
-    #[must_use]
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -296,15 +289,11 @@ impl ToolMap {
     }
 
     /// Returns whether a call of a tool, or of any tool, can have an amount.
-    #[doc(hidden)]
-    #[must_use]
     pub fn gives_amount(&self, tool: Option<&str>) -> bool {
         self.specs(tool).any(|spec| spec.amount.is_some())
     }
 
     /// Returns whether a call of a tool, or of any tool, can have a verb.
-    #[doc(hidden)]
-    #[must_use]
     pub fn gives_verb(&self, tool: Option<&str>, verb: ActionVerb) -> bool {
         // On a server that the map does not name, a tool may be unknown.
         let may_be_unknown = tool.is_none_or(|name| !self.tool.contains_key(name));
@@ -363,7 +352,6 @@ impl ToolMap {
 
     /// Returns the access token that the map gives to a tool. A server's tool gets only what is
     /// written under that server, so no token reaches another that has a tool of the same name.
-    #[must_use]
     pub fn token(&self, server: &str, tool: &str) -> Option<&TokenPolicy> {
         let (server, tool) = name::split(server, tool);
         let tools = match server {
@@ -374,8 +362,6 @@ impl ToolMap {
     }
 
     /// Returns the token of a shell call for an audience, with or without the writing scopes.
-    #[doc(hidden)]
-    #[must_use]
     pub fn shell_token(&self, audience: &str, may_write: bool) -> Option<&TokenPolicy> {
         let policy = self.shell_token.0.get(audience)?;
         Some(if may_write {
@@ -386,8 +372,6 @@ impl ToolMap {
     }
 
     /// Returns whether the shell of any agent gets tokens.
-    #[doc(hidden)]
-    #[must_use]
     pub fn has_shell_tokens(&self) -> bool {
         !self.shell_token.0.is_empty()
     }
@@ -400,8 +384,6 @@ impl ToolMap {
     }
 
     /// Returns the audiences for which an agent's shell gets tokens.
-    #[doc(hidden)]
-    #[must_use]
     pub fn shell_audiences(&self, agent: &str) -> Vec<String> {
         let policies = self.shell_token.0.iter();
         let own = policies.filter(|(_, policy)| policy.read.admits(agent));
@@ -409,7 +391,6 @@ impl ToolMap {
     }
 
     /// Returns whether any tool or shell gets an access token.
-    #[must_use]
     pub fn has_tokens(&self) -> bool {
         self.specs(None).any(|tool| tool.token.is_some()) || self.has_shell_tokens()
     }

@@ -1,7 +1,6 @@
 //! Parses tool names: each agent prefixes the name of the MCP server in its own way.
 
 /// Returns server and tool of a name as Claude Code and Codex write it: `mcp__SERVER__TOOL`.
-#[must_use]
 pub fn without_server(tool: &str) -> Option<(&str, &str)> {
     tool.strip_prefix("mcp__")?.split_once("__")
 }

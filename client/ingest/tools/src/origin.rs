@@ -52,13 +52,11 @@ pub struct ResultText {
 
 impl SessionText {
     /// Takes the arguments of a call that may store them. More than `bytes_max` leave a gap.
-    #[must_use]
     pub fn written(arguments: &Value, bytes_max: usize) -> Self {
         all_strings(arguments, bytes_max).map_or(Self::Gap, Self::Written)
     }
 
     /// Takes at most `bytes_max` of a result. `arguments` are those of its call.
-    #[must_use]
     pub fn result(
         result: &ToolResult,
         arguments: &Value,
@@ -112,7 +110,6 @@ impl SessionText {
     }
 
     /// Returns whether it is the result of an untrusted source.
-    #[must_use]
     pub fn is_untrusted(&self) -> bool {
         matches!(self, Self::Result(result) if result.is_untrusted)
     }
@@ -135,7 +132,6 @@ impl SessionText {
 
 impl ResultText {
     /// Marks it as the result of an untrusted source.
-    #[must_use]
     pub fn untrusted(self) -> Self {
         Self {
             is_untrusted: true,
@@ -149,14 +145,11 @@ impl ResultText {
     }
 
     /// Returns whether a part of the result is left out.
-    #[doc(hidden)]
-    #[must_use]
     pub fn is_cut(&self) -> bool {
         self.is_cut
     }
 
     /// Returns whether it is untrusted, or has free text.
-    #[must_use]
     pub fn is_free_text(&self) -> bool {
         let text = self.text.iter().filter(|_| self.trust != ResultTrust::Text);
         self.is_untrusted
@@ -177,7 +170,6 @@ pub struct SearchableText {
 
 impl SearchableText {
     /// Returns the text as it was given.
-    #[must_use]
     pub fn text(&self) -> &SessionText {
         &self.text
     }
@@ -208,7 +200,7 @@ impl<'a> SessionTexts<'a> {
     }
 
     /// Takes texts that are prepared already, oldest first.
-    pub fn of_searchable(texts: impl IntoIterator<Item = &'a SearchableText>) -> Self {
+    pub fn from_searchable(texts: impl IntoIterator<Item = &'a SearchableText>) -> Self {
         let texts = texts.into_iter();
         Self {
             texts: texts
@@ -220,7 +212,6 @@ impl<'a> SessionTexts<'a> {
     /// Returns a target's origin, and the position of the text that has it. The caller knows
     /// whether it was used before. Returns `None` for an [incidental](Target::is_incidental) target
     /// that no untrusted source can have named.
-    #[must_use]
     pub fn origin(&self, target: &Target) -> Option<(ValueOrigin, Option<usize>)> {
         let names = |text: &str| {
             target
@@ -306,7 +297,6 @@ impl ResultText {
 impl Target {
     /// Returns the words around the target's first mention in a text, and at most `bytes` on either
     /// side.
-    #[must_use]
     pub fn excerpt(&self, text: &str, bytes: usize) -> Option<String> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let shown = words.join(" ");

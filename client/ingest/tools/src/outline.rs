@@ -33,7 +33,6 @@ const TAG_EFFECTS: [(&str, CallEffect); 12] = [
 
 /// Returns whether a call may run without a verdict: it has no known risk, and its outline is
 /// whole.
-#[must_use]
 pub fn is_harmless(intent: &v1::ActionIntent) -> bool {
     let is_partial = intent
         .outline

@@ -246,7 +246,7 @@ impl ProgramSpec {
 
     /// Returns the words of the subcommands that a command matches.
     pub(crate) fn subcommand_words(&self, invocation: &Invocation<'_>) -> SubcommandWords<'_> {
-        SubcommandWords::of(
+        SubcommandWords::from_patterns(
             self.does
                 .values()
                 .flatten()
@@ -301,7 +301,7 @@ impl ProgramSpec {
 
     /// Returns whether a pattern names a word as a subcommand.
     pub(crate) fn names_subcommand(&self, word: &str) -> bool {
-        SubcommandWords::of(self.does.values().flatten())
+        SubcommandWords::from_patterns(self.does.values().flatten())
             .find(word)
             .is_some()
     }

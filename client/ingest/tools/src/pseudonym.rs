@@ -20,7 +20,6 @@ impl std::fmt::Debug for Pseudonyms {
 
 impl Pseudonyms {
     /// Returns the subject of a user.
-    #[must_use]
     pub fn subject(&self, issuer: &str, user: &str) -> String {
         match self {
             Self::AsGiven => user.to_owned(),

@@ -33,8 +33,6 @@ pub struct ToolResult {
 
 impl ToolResult {
     /// Returns its size without the envelope: that of its text, or of its value as compact JSON.
-    #[doc(hidden)]
-    #[must_use]
     pub fn size_bytes(&self) -> u64 {
         let value = match &self.value {
             Value::Null => 0,
@@ -46,7 +44,6 @@ impl ToolResult {
 
     /// Understands MCP results, lists of content blocks, JSON texts, and `{"result": TEXT}`, in
     /// which MCP servers wrap a text.
-    #[must_use]
     pub fn read(given: Value) -> Self {
         if !is_envelope(&given) {
             return Self {

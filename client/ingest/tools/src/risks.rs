@@ -26,7 +26,7 @@ pub(crate) struct RiskNames(BTreeMap<String, BTreeSet<String>>);
 
 impl RiskNames {
     /// `steps` has the URI of each finding in the call's commands, with its name.
-    pub(crate) fn of(
+    pub(crate) fn new(
         resources: &[v1::Resource],
         steps: &[(String, Option<Risk>)],
         tool: &v1::Tool,
@@ -45,7 +45,7 @@ impl RiskNames {
                 // The secret may leave with another step.
                 _ if has_tag(resource, "secrets") && !has_tag(resource, OWN_WORK) => vec![None],
                 Some(risks) if resource.uri.starts_with("command:") => risks,
-                _ => vec![of_resource(&resource.uri, tool, workspace)],
+                _ => vec![resource_risk(&resource.uri, tool, workspace)],
             };
             let tags = risks.into_iter().map(|mut risk| {
                 // A server acts wherever its arguments say.
@@ -67,7 +67,7 @@ impl RiskNames {
     /// Tags the resources of a finished intent. It loses the names that a tool map gave it.
     pub(crate) fn add_to(&self, intent: &mut v1::ActionIntent) {
         remove_names(intent);
-        let Some(names) = self.of_all(intent) else {
+        let Some(names) = self.by_resource(intent) else {
             return;
         };
         for (resource, tags) in intent.resources.iter_mut().zip(names) {
@@ -76,7 +76,7 @@ impl RiskNames {
     }
 
     /// Returns the new tags of each resource, or `None` if the call cannot be named.
-    fn of_all(&self, intent: &v1::ActionIntent) -> Option<Vec<BTreeSet<String>>> {
+    fn by_resource(&self, intent: &v1::ActionIntent) -> Option<Vec<BTreeSet<String>>> {
         let outline = intent.outline.as_ref()?;
         let tool = intent.tool.as_ref()?;
 
@@ -92,7 +92,7 @@ impl RiskNames {
                 // A guess has added it, and only the tool's own name is certain.
                 None if resource.uri.starts_with("tool:") => {
                     BTreeSet::from([
-                        of_resource(&resource.uri, tool, &Workspace::default())?.to_tag()
+                        resource_risk(&resource.uri, tool, &Workspace::default())?.to_tag()
                     ])
                 }
                 None => return None,
@@ -121,7 +121,7 @@ pub(crate) fn remove_names(intent: &mut v1::ActionIntent) {
 }
 
 /// Names a risk by the tool and the resource. A file in a known repository is relative to it.
-fn of_resource(uri: &str, tool: &v1::Tool, workspace: &Workspace) -> Option<Risk> {
+fn resource_risk(uri: &str, tool: &v1::Tool, workspace: &Workspace) -> Option<Risk> {
     let (scheme, path) = uri.split_once(':')?;
     if uri.contains(['#', '?', '*', '$', '@', '[']) || ["command", "shell"].contains(&scheme) {
         return None;

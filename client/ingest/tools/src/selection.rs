@@ -29,7 +29,6 @@ pub struct MapChoice {
 impl MapChoice {
     /// Reads `log:NAME`, or the name of a shipped map, which a map of that name in the log
     /// replaces. Returns `None` for anything else.
-    #[must_use]
     pub fn named(given: &str) -> Option<Self> {
         if let Some(name) = given.strip_prefix(LOG_PREFIX) {
             return Some(Self {
@@ -55,7 +54,7 @@ impl MapChoice {
     ///
     /// # Errors
     /// If it is not a tool map.
-    pub fn of_file(path: &Path, text: &str) -> Result<Self, toml::de::Error> {
+    pub fn from_file(path: &Path, text: &str) -> Result<Self, toml::de::Error> {
         let source = format!(
             "{} file:{}",
             path.file_stem().unwrap_or_default().display(),
@@ -68,8 +67,6 @@ impl MapChoice {
     }
 
     /// Returns the names of a bundle's maps that none of the choices selects, in their order.
-    #[doc(hidden)]
-    #[must_use]
     pub fn unchosen(choices: &[Self], bundle: Option<&v1::RuleBundle>) -> Vec<String> {
         let mut names = Vec::new();
         for name in bundle
@@ -87,8 +84,6 @@ impl MapChoice {
 
     /// Adds the other maps of a bundle. The shipped ones go first, because others refine them. The
     /// registrars' own go last, so that no local map overrides them.
-    #[doc(hidden)]
-    #[must_use]
     pub fn with_activated(choices: &[Self], bundle: Option<&v1::RuleBundle>) -> Vec<Self> {
         let (shipped, own): (Vec<_>, Vec<_>) = Self::unchosen(choices, bundle)
             .into_iter()
@@ -108,8 +103,6 @@ impl MapChoice {
 
     /// Puts the choices on top of a bundle's maps, as if they had been activated too: a file takes
     /// the place of the map with its name.
-    #[doc(hidden)]
-    #[must_use]
     pub fn over_activated(choices: &[Self], bundle: Option<&v1::RuleBundle>) -> Vec<Self> {
         let is_replaced = |name: &str| {
             let mut sources = choices.iter().filter_map(|it| it.local.as_ref());
@@ -122,19 +115,16 @@ impl MapChoice {
     }
 
     /// Returns what is wrong with the amounts of the local map.
-    #[must_use]
     pub fn missing_units(&self) -> Option<String> {
         self.local.as_ref()?.0.missing_units()
     }
 
     /// Returns whether the local map gives any tool an access token, which only the log can.
-    #[must_use]
     pub fn has_local_tokens(&self) -> bool {
         self.local.as_ref().is_some_and(|(map, _)| map.has_tokens())
     }
 
     /// Returns a sentence for each name in the local map that no call can have.
-    #[must_use]
     pub fn warnings(&self) -> &[String] {
         self.local.as_ref().map_or(&[], |(map, _)| map.warnings())
     }
@@ -179,9 +169,6 @@ pub struct MapSelection {
 
 impl MapSelection {
     /// Combines the chosen maps, given the bundle that entry `index` activated.
-    ///
-    /// # Errors
-    /// [`SelectionError`].
     pub fn new(
         choices: &[MapChoice],
         bundle: Option<&v1::RuleBundle>,
@@ -192,9 +179,6 @@ impl MapSelection {
 
     /// Returns the maps that read a collector's calls. From apply version 7 these are all activated
     /// ones, and the chosen ones for the other tools.
-    ///
-    /// # Errors
-    /// [`SelectionError`].
     pub fn in_force(
         choices: &[MapChoice],
         bundle: Option<&v1::RuleBundle>,
@@ -283,7 +267,6 @@ impl MapSelection {
     }
 
     /// Says which parts of the local files are left out.
-    #[must_use]
     pub fn overruled_warning(&self) -> Option<String> {
         (!self.overruled.is_empty()).then(|| {
             format!(

@@ -51,14 +51,12 @@ pub struct Target {
     /// The call only reads from it. That an agent may do so does not mean that it may send to it.
     pub is_read: bool,
     /// Using it sends nothing away: it is a file of the agent's machine, or a read that carries no data.
-    #[doc(hidden)]
     pub sends_nothing: bool,
 }
 
 impl Target {
     /// Returns the name under which to remember that the agent was allowed to use it. A number
     /// names something else in every system.
-    #[must_use]
     pub fn baseline_name(&self) -> Option<&str> {
         const SHORTEST_ACCOUNT: usize = 8;
         let is_id = |name: &&String| {

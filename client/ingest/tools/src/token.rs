@@ -73,7 +73,6 @@ fn lifetime_s() -> u32 {
 
 impl TokenPolicy {
     /// Returns the map's further claims for a token whose own claims are `own`.
-    #[must_use]
     pub fn further_claims(&self, own: &Value) -> Map<String, Value> {
         let mut claims = self.claims.clone();
         let filled = claims.values_mut().try_for_each(|value| fill(value, own));
@@ -82,7 +81,6 @@ impl TokenPolicy {
     }
 
     /// Returns whether the map names an agent.
-    #[must_use]
     pub fn admits(&self, agent: &str) -> bool {
         let name_of_identity = agent.rsplit_once('~').map(|(name, _)| name);
         self.agents

@@ -114,7 +114,6 @@ impl Workspace {
     /// `cwd` is the working directory of the call, and `project` that of the session's first call.
     /// A home, a directory above one, and a top-level directory of the system are never a project.
     /// Either may be empty if it is not known: relative paths then count as outside.
-    #[must_use]
     pub fn new(cwd: &str, project: &str) -> Self {
         let unknown = Self::default();
         let [cwd, project] = [cwd, project]
@@ -144,7 +143,6 @@ impl Workspace {
 
     /// For a session whose project was named elsewhere. No path counts as inside it, and removing
     /// any directory that is not temporary counts as removing it.
-    #[must_use]
     pub fn in_unknown_project(cwd: &str) -> Self {
         Self {
             has_unknown_project: true,
@@ -154,7 +152,6 @@ impl Workspace {
 
     /// For a call that has already run in an unknown directory, such as one in telemetry: that
     /// directory counts as the project.
-    #[must_use]
     pub fn assumed() -> Self {
         Self {
             project: Some(FilePath::default()),

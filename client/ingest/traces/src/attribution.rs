@@ -52,7 +52,7 @@ struct TraceDefaults {
 
 impl TraceAttribution {
     pub(crate) fn new(spans: &[Span], tree: &SpanTree) -> Self {
-        Self::with_defaults(spans, tree, &TraceDefaults::of(spans, tree))
+        Self::with_defaults(spans, tree, &TraceDefaults::from_spans(spans, tree))
     }
 
     fn with_defaults(spans: &[Span], tree: &SpanTree, defaults: &TraceDefaults) -> Self {
@@ -241,7 +241,7 @@ impl TraceAttribution {
                 .is_some_and(is_actor);
             if !is_same {
                 let name = kind.unwrap_or_else(|| actor.clone());
-                attribution.session = self.of_actor(attribution.session, &actor, span);
+                attribution.session = self.attribute_actor(attribution.session, &actor, span);
                 attribution.agent = Some(self.agents.len());
                 self.agents.push(v1::Agent {
                     agent_id: name.clone(),
@@ -280,7 +280,7 @@ impl TraceAttribution {
     }
 
     /// Returns the session of an agent that only its steps name.
-    fn of_actor(&mut self, parent: usize, actor: &str, span: &Span) -> usize {
+    fn attribute_actor(&mut self, parent: usize, actor: &str, span: &Span) -> usize {
         if let Some(&known) = self.by_actor.get(&(parent, actor.to_owned())) {
             return known;
         }
@@ -312,7 +312,7 @@ pub(crate) struct SessionScope<'a> {
 }
 
 impl TraceDefaults {
-    fn of(spans: &[Span], tree: &SpanTree) -> Self {
+    fn from_spans(spans: &[Span], tree: &SpanTree) -> Self {
         let outermost = |field: Field| {
             let mut is_named = vec![false; spans.len()];
             let mut values = BTreeSet::new();

@@ -115,14 +115,12 @@ impl std::ops::AddAssign for MappingSummary {
 
 impl TraceSource {
     /// Makes the events of a trace.
-    #[must_use]
     pub fn map(&self, trace: Trace) -> TraceEvents {
         self.map_keeping(trace, |_| false)
     }
 
     /// Like [`Self::map`], but leaves the users for which `keeps` is true as they are, for a later
     /// filter that gives them their pseudonyms.
-    #[must_use]
     pub fn map_keeping(&self, trace: Trace, keeps: fn(&str) -> bool) -> TraceEvents {
         let mut spans = trace.spans;
         let of_first_release = first_release::events(&spans);

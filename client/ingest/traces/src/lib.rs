@@ -74,5 +74,4 @@ pub use read::{ParsedDocument, SignalCounts, read_json, read_protobuf};
 pub use span::Span;
 pub use surrogates::replace_lone_surrogates;
 pub use trace::{Trace, TraceAssembler};
-#[doc(hidden)]
 pub use zstd::ZstdFrames;

@@ -136,7 +136,6 @@ impl SpanBuffer {
     }
 
     /// Counts the spans that waited for their agent when events were last taken.
-    #[must_use]
     pub fn waiting(&self) -> usize {
         self.waiting
     }
@@ -410,7 +409,6 @@ impl Span {
     }
 
     /// Returns the agent that a span names.
-    #[must_use]
     pub fn agent(&self) -> Option<String> {
         agent(self)
             .map(|agent| agent.agent_id)

@@ -15,7 +15,6 @@ pub enum SpanPhase {
 
 impl SpanPhase {
     /// Returns the name used in source keys.
-    #[must_use]
     pub fn name(self) -> &'static [u8] {
         match self {
             Self::Spawned => b"spawned",

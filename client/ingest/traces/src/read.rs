@@ -41,7 +41,6 @@ pub struct SignalCounts {
 
 impl SignalCounts {
     /// Tells whether there was any telemetry at all.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -42,7 +42,7 @@ pub(crate) enum LegacyRole {
 }
 
 impl LegacyRole {
-    pub(crate) fn of(raw: &RawSpan<'_>) -> Self {
+    pub(crate) fn from_raw(raw: &RawSpan<'_>) -> Self {
         match raw.text("gen_ai.operation.name").as_str() {
             _ if raw.signal == Signal::Log => Self::Nothing,
             "invoke_agent" => Self::Agent,
@@ -213,7 +213,7 @@ impl Span {
             is_known: false,
             is_emitted: false,
             deferred_link: DeferredLink::Nothing,
-            legacy_role: LegacyRole::of(raw),
+            legacy_role: LegacyRole::from_raw(raw),
         };
 
         span.correct(raw);
@@ -392,7 +392,6 @@ impl Span {
 
     /// Returns the id that Claude Code made up for the sub-agent that acts. No configuration can
     /// know it.
-    #[must_use]
     pub fn sub_agent(&self) -> Option<String> {
         self.id(Field::Actor)
             .filter(|_| self.dialect == Some(Dialect::ClaudeCode))
@@ -409,7 +408,6 @@ impl Span {
     }
 
     /// Returns the trace that the span is of.
-    #[must_use]
     pub fn trace(&self) -> TraceId {
         self.trace
     }

@@ -1,7 +1,6 @@
 //! Repairs JSON with half an emoji, which JavaScript writes when it cuts a text inside one.
 
 /// Replaces each escape of half a surrogate pair with that of U+FFFD. Positions stay the same.
-#[must_use]
 pub fn replace_lone_surrogates(json: &[u8]) -> Vec<u8> {
     const ESCAPE_BYTES: usize = 6;
     let unit = |at: usize| {

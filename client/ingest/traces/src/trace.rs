@@ -40,13 +40,11 @@ pub struct Trace {
 
 impl Trace {
     /// Returns how many records are new in it.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.spans.iter().filter(|span| !span.is_known).count()
     }
 
     /// Tells whether nothing is new in it.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

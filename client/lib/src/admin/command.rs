@@ -73,9 +73,6 @@ pub fn sign_command(
 impl Signatory {
     /// Adds this operator's signature to a command. Several operators can sign in turn, each with
     /// their own key.
-    ///
-    /// # Errors
-    /// [`CommandError::Layout`] and [`CommandError::SignedAlready`].
     pub fn sign(&self, command: &mut v1::SignedCommand) -> Result<(), CommandError> {
         let public_key = self.key.verifying_key().to_bytes().to_vec();
         if let Some(known) = command
@@ -133,9 +130,6 @@ pub struct CommandReceipt {
 impl Client {
     /// Submits a command and returns its entry. Idempotent: submitting the same command again
     /// returns the same entry.
-    ///
-    /// # Errors
-    /// [`CommandError::Call`], [`CommandError::FateUnknown`].
     pub async fn submit(&self, command: v1::SignedCommand) -> Result<CommandReceipt, CommandError> {
         let request = v1::SubmitCommandRequest {
             command: Some(command),

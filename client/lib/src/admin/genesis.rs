@@ -19,9 +19,6 @@ pub enum GenesisPolicyError {
 }
 
 /// Returns the trust policy for a genesis: the log key, and a majority of its nodes.
-///
-/// # Errors
-/// [`GenesisPolicyError`].
 pub fn policy_of(genesis: &v1::Genesis) -> Result<Policy, GenesisPolicyError> {
     policy_of_nodes(genesis, &genesis.nodes)
 }
@@ -48,5 +45,5 @@ pub(crate) fn policy_of_nodes<'a>(
         .map(key)
         .collect::<Result<Vec<_>, GenesisPolicyError>>()?;
     let majority = Threshold::Of(nodes.len() / 2 + 1);
-    Ok(Policy::of_cluster(log, nodes, majority)?)
+    Ok(Policy::for_cluster(log, nodes, majority)?)
 }

@@ -38,7 +38,6 @@ pub enum KeyFileError {
         /// Its permissions.
         mode: u32,
     },
-    /// The file holds no Ed25519 key as PKCS#8 PEM.
     #[error("{path} is not an Ed25519 key file (PKCS#8 PEM): {source}")]
     Form {
         /// The file.
@@ -52,7 +51,6 @@ pub enum KeyFileError {
         /// The file.
         path: PathBuf,
     },
-    /// The passphrase is wrong, or the key is damaged.
     #[error("the passphrase is wrong, or the key file is damaged")]
     Passphrase,
     /// RSA key generation failed.
@@ -64,9 +62,6 @@ pub enum KeyFileError {
 }
 
 /// Generates a new key.
-///
-/// # Errors
-/// [`KeyFileError::NoRandomness`].
 pub fn generate_key() -> Result<SigningKey, KeyFileError> {
     let mut seed = Zeroizing::new([0; 32]);
     getrandom::fill(seed.as_mut()).map_err(KeyFileError::NoRandomness)?;
@@ -83,7 +78,6 @@ pub fn write_key(path: &Path, key: &SigningKey) -> Result<(), KeyFileError> {
 
 /// Encodes a key as PEM, in version 1 of PKCS#8. Version 2 adds the public key, and OpenSSL 3.0 and
 /// Node.js 20 cannot read it.
-#[must_use]
 pub fn key_pem(key: &SigningKey) -> Zeroizing<String> {
     let secret_only = KeypairBytes {
         secret_key: key.to_bytes(),
@@ -95,9 +89,6 @@ pub fn key_pem(key: &SigningKey) -> Zeroizing<String> {
 }
 
 /// Generates a 2048-bit RSA key as PKCS#8 PEM, for outlets whose receivers accept nothing else.
-///
-/// # Errors
-/// [`KeyFileError::Rsa`].
 pub fn generate_rsa_key() -> Result<Zeroizing<String>, KeyFileError> {
     use rsa::{RsaPrivateKey, pkcs8::EncodePrivateKey as _, rand_core::OsRng};
     let failed = |error: &dyn std::error::Error| KeyFileError::Rsa(error.to_string());
@@ -171,7 +162,6 @@ pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
 const LOCKED: &str = "ENCRYPTED PRIVATE KEY";
 
 /// Returns whether a PKCS#8 PEM key is encrypted.
-#[must_use]
 pub fn is_locked(pem: &str) -> bool {
     pem.contains(LOCKED)
 }
@@ -195,9 +185,6 @@ pub fn lock_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>, KeyFil
 }
 
 /// Decrypts a private key that [`lock_key`] or OpenSSL encrypted.
-///
-/// # Errors
-/// [`KeyFileError::Passphrase`].
 pub fn unlock_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>, KeyFileError> {
     let (_, locked) =
         pkcs8::SecretDocument::from_pem(pem.trim()).map_err(|_| KeyFileError::Passphrase)?;

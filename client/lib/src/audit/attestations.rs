@@ -34,7 +34,7 @@ impl Client {
 
         for (log, needs) in logs {
             let selected = self
-                .of_log(*log)
+                .for_log(*log)
                 .select_attestations(&mut selection, *entries.start(), needs.newest()?.0)
                 .await?;
             for attestations in selected.chunks(MEMBER_ATTESTATIONS_MAX) {
@@ -56,7 +56,6 @@ impl Client {
     /// # Errors
     ///
     /// [`EvidenceExportError`].
-    #[doc(hidden)]
     pub async fn dated_proof(
         &self,
         policy: &Policy,
@@ -80,7 +79,7 @@ impl Client {
                 break;
             }
 
-            let client = self.of_log(log);
+            let client = self.for_log(log);
             let mut dated = v1::DatedLog::default();
             if dates.logs.is_empty() {
                 note = client.checkpoint().await?;

@@ -74,9 +74,6 @@ struct Draft<'a> {
 impl Client {
     /// Reads a tenant's record, and returns it as a file. `progress` is called as entries arrive.
     /// An ended log that nobody serves is left out, and the file says what that leaves unproven.
-    ///
-    /// # Errors
-    /// [`EvidenceExportError`].
     pub async fn export_audit(
         &self,
         policy: &Policy,
@@ -120,8 +117,8 @@ impl Client {
                 ..draft.read_request(log)
             };
             if let Some(pages) = self.open_record(log, read).await? {
-                self.of_log(log)
-                    .add_record(&mut draft, (log, pages), policy, &mut progress)
+                self.for_log(log)
+                    .add_record(&mut draft, log, pages, policy, &mut progress)
                     .await?;
             }
             log += 1;
@@ -144,7 +141,7 @@ impl Client {
         if !draft.scope.pack {
             for (log, needs) in &mut draft.logs {
                 needs.facts = needs.facts.iter().copied().take(FACTS_MAX).collect();
-                self.of_log(*log).add_facts(&mut draft.file, needs).await?;
+                self.for_log(*log).add_facts(&mut draft.file, needs).await?;
             }
         }
 
@@ -291,7 +288,8 @@ impl Client {
     async fn add_record(
         &self,
         draft: &mut Draft<'_>,
-        (log, mut pages): (u32, Streaming<v1::TenantRecordPage>),
+        log: u32,
+        mut pages: Streaming<v1::TenantRecordPage>,
         policy: &Policy,
         progress: &mut impl FnMut(u64),
     ) -> Result<(), EvidenceExportError> {
@@ -328,7 +326,7 @@ impl Client {
             }
         }
 
-        let fault = Fault::of(&tonic::Status::unavailable("the last page is missing"));
+        let fault = Fault::from_status(&tonic::Status::unavailable("the last page is missing"));
         Err(LineageError::Broken {
             pages: draft.pages,
             fault,
@@ -408,7 +406,7 @@ impl Draft<'_> {
     }
 
     fn read_request(&self, log: u32) -> v1::ReadTenantRecordRequest {
-        let misdated = v1::MisdatedStretch::of_log(log, self.repairs.iter().copied());
+        let misdated = v1::MisdatedStretch::for_log(log, self.repairs.iter().copied());
         v1::ReadTenantRecordRequest {
             query: self
                 .scope

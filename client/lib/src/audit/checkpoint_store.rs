@@ -135,7 +135,6 @@ pub enum HeldError {
 
 impl HeldError {
     /// Returns whether this proves the ledger wrong, or leaves it undecided.
-    #[must_use]
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Untrusted(error) => error.outcome(),
@@ -189,7 +188,6 @@ struct HeldFile {
 
 impl HeldCheckpoints {
     /// Refers to the file, which is created with the first checkpoint.
-    #[must_use]
     pub fn at(path: &Path) -> Self {
         Self {
             path: path.to_owned(),
@@ -197,9 +195,6 @@ impl HeldCheckpoints {
     }
 
     /// Returns the held checkpoint of a log, as a signed note.
-    ///
-    /// # Errors
-    /// [`HeldError::File`] and [`HeldError::Form`].
     pub fn newest(&self, origin: &str) -> Result<Option<String>, HeldError> {
         Ok(self.read()?.checkpoints.remove(origin))
     }
@@ -230,7 +225,7 @@ impl HeldCheckpoints {
             return Ok((shown, comparison));
         }
 
-        let client = &client.of_log(shown.log());
+        let client = &client.for_log(shown.log());
         loop {
             let held = self.newest(&shown.origin.to_string())?;
             let comparison = match &held {
@@ -380,7 +375,7 @@ impl HeldCheckpoints {
                 .verify_with(shown, policy)
                 .map(drop)
             };
-            match proven_by_any(client, (older, newer), verify).await {
+            match proven_by_any(client, older, newer, verify).await {
                 // Every responding node is behind the held checkpoint.
                 Err(HeldError::Call(error)) if shown.size == older && is_behind(&error) => {
                     return Err(HeldError::WentBack {
@@ -508,7 +503,8 @@ enum ReplaceResult {
 /// node has a valid path.
 async fn proven_by_any(
     client: &Client,
-    (older, newer): (TreeSize, TreeSize),
+    older: TreeSize,
+    newer: TreeSize,
     verify: impl Fn(ConsistencyProof) -> Result<(), ConsistencyError>,
 ) -> Result<Result<(), ConsistencyError>, HeldError> {
     let first = verify(consistency_proof(client, older, newer).await?);
@@ -539,7 +535,7 @@ pub(crate) async fn consistency_proof(
     older: TreeSize,
     newer: TreeSize,
 ) -> Result<ConsistencyProof, HeldError> {
-    let client = client.of_log(logs::log_of(newer.0));
+    let client = client.for_log(logs::log_of(newer.0));
     let request = v1::GetConsistencyProofRequest {
         first_size: older.0,
         second_size: newer.0,

@@ -15,9 +15,6 @@ impl Client {
     /// Returns the status of each subject, in order, from a node that has applied at least
     /// `min_size` entries. The node computes it with the function that decides verdicts; it is
     /// unverified.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn containment_statuses(
         &self,
         tenant: &str,

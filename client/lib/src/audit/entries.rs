@@ -50,7 +50,6 @@ pub struct EntryReader {
 
 impl EntryReader {
     /// Starts at `from`, without making a request yet.
-    #[must_use]
     pub fn new(client: Client, from: EntryIndex, reading: ReadMode) -> Self {
         Self {
             is_one_log: client.selected_log().is_some(),
@@ -118,7 +117,7 @@ impl EntryReader {
             return Ok(false);
         }
         if self.stream.is_none() && !self.is_one_log {
-            self.client = self.client.of_entry(self.next).await?;
+            self.client = self.client.for_entry(self.next).await?;
         }
         Ok(true)
     }
@@ -145,7 +144,7 @@ impl EntryReader {
             ReadMode::Follow => stream
                 .message()
                 .await
-                .map_err(|status| Fault::of(&status))?,
+                .map_err(|status| Fault::from_status(&status))?,
             ReadMode::Published | ReadMode::Until(_) => {
                 with_timeout(within, stream.message()).await?
             }

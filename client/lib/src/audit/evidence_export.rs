@@ -73,7 +73,6 @@ impl Client {
     /// # Errors
     ///
     /// [`EvidenceExportError`].
-    #[doc(hidden)]
     pub async fn export_walk(
         &self,
         policy: Policy,
@@ -145,7 +144,7 @@ impl Client {
         self.add_payloads(&mut file, &mut all, &order.request.purpose)
             .await?;
         for (log, needs) in &all {
-            self.of_log(*log).add_facts(&mut file, needs).await?;
+            self.for_log(*log).add_facts(&mut file, needs).await?;
         }
 
         self.add_activations(&mut all).await?;

@@ -80,7 +80,6 @@ pub enum IncludePayloads {
 
 impl IncludePayloads {
     /// Returns who may read the file: content is for its owner alone.
-    #[must_use]
     pub const fn readers(self) -> Readers {
         match self {
             Self::Yes => Readers::Owner,
@@ -135,7 +134,7 @@ impl EvidenceFile<Cursor<Vec<u8>>> {
 
 impl<W: Write + Seek> EvidenceFile<W> {
     pub(super) fn add(&mut self, name: &str, bytes: &[u8]) -> Result<(), EvidenceExportError> {
-        self.members.push(ManifestMember::of(name, bytes));
+        self.members.push(ManifestMember::new(name, bytes));
         self.write(name, bytes).map_err(file_error(&self.path))
     }
 
@@ -266,7 +265,7 @@ impl Client {
         let path = if older == newer {
             Vec::new()
         } else {
-            self.of_log(logs::log_of(older.0))
+            self.for_log(logs::log_of(older.0))
                 .consistency(older, newer)
                 .await?
                 .1
@@ -296,7 +295,7 @@ impl Client {
             } else {
                 format!("logs/{log}/")
             };
-            let client = self.of_log(*log);
+            let client = self.for_log(*log);
             let (size, note) = needs.newest()?;
             file.add(&format!("{folder}checkpoint"), note)?;
 

@@ -75,9 +75,6 @@ impl Client {
     ///
     /// It follows only the keys that the entries of the window name. [`Self::walk`] also reads
     /// outcomes, inherited credentials, tokens and links from other times.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn trace(
         &self,
         policy: Policy,
@@ -129,7 +126,7 @@ impl Client {
                 question: Some(question.clone()),
                 ..request.clone()
             };
-            match self.of_log(last).send(&request).await {
+            match self.for_log(last).send(&request).await {
                 Err(error) => to_index = window_in(&error).ok_or(error)?.1,
                 // That log names no index, so the window stays open: too wide rather than too
                 // narrow.
@@ -229,7 +226,7 @@ impl Lineage {
                 question: Some(question.clone()),
                 ..self.request.clone()
             };
-            self.client = self.client.of_log(log);
+            self.client = self.client.for_log(log);
             (self.stream, self.part) = (Some(self.client.send(&request).await?), None);
         }
         Ok(())
@@ -277,7 +274,6 @@ impl Lineage {
     }
 
     /// Returns the newest checkpoint of the result, once a page has arrived.
-    #[must_use]
     pub fn checkpoint(&self) -> Option<&VerifiedCheckpoint> {
         self.newest.as_ref()
     }
@@ -288,13 +284,11 @@ impl Lineage {
     }
 
     /// Returns the range of each log that the result covers so far.
-    #[must_use]
     pub fn stretches(&self) -> &[LogSegment] {
         self.verifier.stretches()
     }
 
     /// Finishes the result and returns its summary, or `None` if no page arrived.
-    #[must_use]
     pub fn finish(self) -> Option<AnswerSummary> {
         self.verifier.finish()
     }

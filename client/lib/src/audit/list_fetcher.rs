@@ -192,7 +192,7 @@ impl ListFetcher {
             .await
             .map_err(broken)?;
         let page = page.ok_or_else(|| {
-            broken(Fault::of(&tonic::Status::unavailable(
+            broken(Fault::from_status(&tonic::Status::unavailable(
                 "the last page is missing",
             )))
         })?;
@@ -232,7 +232,7 @@ impl ListFetcher {
                 question: Some(query.clone()),
                 ..self.request.clone()
             };
-            match self.client.of_log(log).send(&request).await {
+            match self.client.for_log(log).send(&request).await {
                 Err(error) if is_unserved(&error) => drop(self.unserved.insert(log)),
                 stream => {
                     return Ok(Some(OpenAnswer {

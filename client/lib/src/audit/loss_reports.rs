@@ -10,9 +10,6 @@ use crate::connection::{client::Client, retry::CallError};
 impl Client {
     /// Returns the first report of each collector of a tenant, or of `*`, that a log lost its
     /// events. Makes no request unless a known log ended in a loss.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn loss_reports(
         &self,
         tenant: &str,
@@ -23,14 +20,11 @@ impl Client {
         let request = v1::ListLossReportsRequest {
             tenant_id: tenant.to_owned(),
         };
-        Ok(self.of_newest_log().send(&request).await?.reports)
+        Ok(self.for_newest_log().send(&request).await?.reports)
     }
 
     /// As [`Self::loss_reports`], for the tenants of a query's keys; for all tenants if it has no
     /// keys, or a key without a tenant.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn loss_reports_for(
         &self,
         query: &v1::LineageQuestion,

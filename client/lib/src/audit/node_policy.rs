@@ -44,7 +44,6 @@ pub enum PolicyDerivationError {
         /// What is wrong with it.
         source: EntryError,
     },
-    /// The first entry is not the genesis.
     #[error("the first entry is not a genesis entry")]
     NoGenesis,
     /// A command in the log is not one that operators of this ledger could give.
@@ -102,7 +101,6 @@ pub enum PolicyDerivationError {
 
 impl PolicyDerivationError {
     /// Returns whether this proves the ledger, or the queried node, wrong.
-    #[must_use]
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Entry { source, .. } => source.outcome(),
@@ -150,7 +148,7 @@ impl RegistryReplay {
         read: impl Fn(u64),
     ) -> Result<(), PolicyDerivationError> {
         let mut entries = EntryReader::new(
-            client.of_newest_log(),
+            client.for_newest_log(),
             EntryIndex(self.size().0),
             ReadMode::Until(EntryIndex(size.0)),
         );

@@ -87,9 +87,6 @@ pub struct SessionName {
 
 impl Client {
     /// Returns the newest published checkpoint, a signed note. It is not verified.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn checkpoint(&self) -> Result<Vec<u8>, CallError> {
         let request = v1::GetCheckpointRequest::default();
         Ok(self.send(&request).await?.checkpoint)
@@ -111,26 +108,20 @@ impl Client {
 
     /// Returns the exact bytes of an entry; waits for the checkpoint over one that was committed
     /// just now.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn entry(&self, index: EntryIndex) -> Result<Vec<u8>, CallError> {
         let request = v1::GetEntryRequest { index: index.0 };
-        let answer = self.of_entry(index).await?.published(&request).await;
+        let answer = self.for_entry(index).await?.published(&request).await;
         Ok(answer.map_err(|error| self.naming_end(index, error))?.entry)
     }
 
     /// Assembles the `.tlog-proof` of one entry. A collector's certificate is enough for its own
     /// entries.
-    ///
-    /// # Errors
-    /// [`ExportError`].
     pub async fn tlog_proof(&self, index: EntryIndex) -> Result<TlogProof, ExportError> {
         let (entry, log_path, checkpoint) = match self.entry(index).await {
             // An entry never changes, so it can be fetched before its proof and checkpoint.
             Ok(entry) => {
                 let request = v1::GetInclusionProofRequest { index: index.0 };
-                let proof = self.of_entry(index).await?.published(&request).await?;
+                let proof = self.for_entry(index).await?.published(&request).await?;
                 (entry, proof.log_path, proof.checkpoint)
             }
             // A collector has no role, but may prove its own entries.
@@ -159,13 +150,12 @@ impl Client {
     }
 
     /// Fetches the proof of an entry that this collector has recorded, or another relay for its caller.
-    #[doc(hidden)]
     pub async fn own_tlog_proof(
         &self,
         request: &v1::ProveOwnEntryRequest,
     ) -> Result<TlogProof, ExportError> {
         let index = EntryIndex(request.index);
-        let response = self.of_entry(index).await?.send(request).await?;
+        let response = self.for_entry(index).await?.send(request).await?;
 
         let proven = response.entry.ok_or(ExportError::Missing("entry"))?;
         Ok(TlogProof {
@@ -178,16 +168,13 @@ impl Client {
     }
 
     /// Fetches a COSE receipt of one entry, with the entry and the checkpoint of the same tree.
-    ///
-    /// # Errors
-    /// [`ExportError`].
     pub async fn receipt(&self, index: EntryIndex) -> Result<Receipt, ExportError> {
         let entry = self.entry(index).await?;
         let request = v1::GetReceiptRequest { index: index.0 };
         let v1::GetReceiptResponse {
             receipt,
             checkpoint,
-        } = self.of_entry(index).await?.published(&request).await?;
+        } = self.for_entry(index).await?.published(&request).await?;
         Ok(Receipt {
             receipt,
             entry,
@@ -197,9 +184,6 @@ impl Client {
 
     /// Fetches a `.session-proof`: one entry in its session. Positions count from 0 in each log:
     /// this is about the selected log, or else the newest one that has entries of the session.
-    ///
-    /// # Errors
-    /// [`ExportError`].
     pub async fn session_proof(
         &self,
         session: &SessionName,
@@ -499,7 +483,7 @@ impl Registrations {
 }
 
 fn core(entry: &[u8]) -> Option<v1::entry_core::Body> {
-    v1::EntryCore::of_entry(entry).ok()?.body
+    v1::EntryCore::from_entry(entry).ok()?.body
 }
 
 fn is_event(entry: &[u8]) -> bool {

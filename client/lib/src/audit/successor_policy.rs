@@ -25,9 +25,6 @@ pub(crate) const SHORT_RETRY: RetryPolicy = RetryPolicy {
 impl Client {
     /// Verifies a checkpoint from a node, under the policy that [`Self::policy_for`] returns for
     /// it.
-    ///
-    /// # Errors
-    /// [`TrustError`].
     pub async fn trusted(
         &self,
         policy: &Policy,
@@ -50,15 +47,12 @@ impl Client {
 
     /// Returns a client that reads the log of an entry. An index beyond all logs is left to the
     /// newest one to refuse.
-    ///
-    /// # Errors
-    /// [`CallError`].
-    pub async fn of_entry(&self, index: EntryIndex) -> Result<Self, CallError> {
+    pub async fn for_entry(&self, index: EntryIndex) -> Result<Self, CallError> {
         let log = logs::log_of(index.0);
         if log > self.newest_log() {
             self.learn_logs().await?;
         }
-        Ok(self.of_log(log.min(self.newest_log())))
+        Ok(self.for_log(log.min(self.newest_log())))
     }
 
     /// Also returns the proof of each change that was followed.
@@ -101,7 +95,7 @@ impl Client {
             first_size: shown.size.0,
             second_size: ended.last().size.0,
         };
-        let answer = self.of_log(ended.number()).send(&request).await;
+        let answer = self.for_log(ended.number()).send(&request).await;
         // Without a path the checkpoint stays untrusted, and the error says why.
         let Some(path) = answer
             .ok()

@@ -43,10 +43,6 @@ impl Client {
     }
 
     /// Reads a tenant's deferred erasures, likewise. Also returns the ended logs that nobody serves.
-    ///
-    /// # Errors
-    /// [`EvidenceExportError`].
-    #[doc(hidden)]
     pub async fn erasure_requests(
         &self,
         tenant: &str,
@@ -102,7 +98,7 @@ impl Client {
         log: u32,
         request: v1::ReadTenantRecordRequest,
     ) -> Result<Option<Streaming<v1::TenantRecordPage>>, EvidenceExportError> {
-        match self.of_log(log).send(&request).await {
+        match self.for_log(log).send(&request).await {
             Err(error) if log < self.newest_log() && error.has_reason(Reason::LogNotHere) => {
                 Ok(None)
             }

@@ -79,9 +79,6 @@ impl Collector {
     /// than [`Self::append`].
     ///
     /// If the event has `deduplicate` and the log has its id, the first entry is proven instead.
-    ///
-    /// # Errors
-    /// [`VerifiedAppendError`].
     pub async fn append_verified(
         &mut self,
         event: &v1::Event,

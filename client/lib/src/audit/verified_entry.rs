@@ -78,7 +78,6 @@ pub enum ProofError {
 
 impl ProofError {
     /// Returns whether this proves a node wrong, or leaves the matter undecided.
-    #[must_use]
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Untrusted { source, .. } => source.outcome(),
@@ -105,9 +104,6 @@ pub struct ProvenEntry {
 impl Client {
     /// Fetches an entry and proves that it is in the log; waits a little for one that was committed
     /// just now.
-    ///
-    /// # Errors
-    /// [`ProofError`].
     pub async fn proven_entry(
         &self,
         policy: &Policy,
@@ -150,9 +146,6 @@ impl Client {
     }
 
     /// Proves that an entry which came with another response is in the log. This needs no role.
-    ///
-    /// # Errors
-    /// [`ProofError`].
     pub async fn prove(
         &self,
         policy: &Policy,
@@ -172,7 +165,7 @@ impl Client {
         exact: Vec<u8>,
     ) -> Result<ProvenEntry, ProofError> {
         let request = v1::GetInclusionProofRequest { index: index.0 };
-        let log = self.of_entry(index).await?;
+        let log = self.for_entry(index).await?;
         let v1::GetInclusionProofResponse {
             log_path,
             checkpoint: note,
@@ -204,7 +197,7 @@ impl Client {
             .own_entry(index)
             .await
             .map_err(|error| unread(index, error))?;
-        self.of_entry(index)
+        self.for_entry(index)
             .await?
             .check_inclusion(policy, proven, note)
             .await
@@ -220,7 +213,7 @@ impl Client {
             index: index.0,
             ..Default::default()
         };
-        let response = self.of_entry(index).await?.send(&request).await?;
+        let response = self.for_entry(index).await?.send(&request).await?;
 
         // The proof is checked at the index that was requested, whichever the node names. A missing
         // entry fails that check.

@@ -27,9 +27,8 @@ pub struct ProvenReader {
 
 impl ProvenReader {
     /// Starts at `from`, without making a request yet. The caller must have verified `trusted`.
-    #[must_use]
     pub fn new(client: &Client, from: EntryIndex, trusted: Checkpoint) -> Self {
-        let client = client.of_log(logs::log_of(trusted.size.0));
+        let client = client.for_log(logs::log_of(trusted.size.0));
         let entries = EntryReader::new(
             client.clone(),
             from,

@@ -135,9 +135,6 @@ impl Client {
 
     /// Returns what collectors have reported as lost where a walk has read, or where one of its
     /// sessions may have begun.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn loss_reports_of(
         &self,
         walk: &WalkSummary,
@@ -185,7 +182,7 @@ impl Client {
 
         for log in (first..last).rev() {
             if self
-                .of_log(log)
+                .for_log(log)
                 .checkpoint()
                 .await
                 .is_err_and(|error| is_unserved(&error))
@@ -274,7 +271,6 @@ impl Walk {
     }
 
     /// Returns the summary; `None` if no page arrived, or [`Self::next`] has not returned the last.
-    #[must_use]
     pub fn finish(self) -> Option<WalkSummary> {
         self.summary.filter(|_| self.is_done)
     }

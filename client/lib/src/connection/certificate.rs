@@ -63,7 +63,6 @@ pub enum RenewalError {
         /// The file.
         path: PathBuf,
     },
-    /// A node returned a certificate that cannot replace the current one.
     #[error("a node sent a certificate that cannot replace this one: {reason}")]
     NotOurs {
         /// What is wrong with it.
@@ -93,9 +92,6 @@ pub struct OwnCertificate {
 
 impl OwnCertificate {
     /// Reads the first certificate of a PEM file.
-    ///
-    /// # Errors
-    /// [`RenewalError::File`] and [`RenewalError::Unusable`].
     pub fn read(path: &Path) -> Result<Self, RenewalError> {
         let pem = read_lines(path).map_err(|source| RenewalError::File {
             path: path.to_owned(),
@@ -104,13 +100,11 @@ impl OwnCertificate {
         let unusable = || RenewalError::Unusable {
             path: path.to_owned(),
         };
-        Self::of(&CertificateDer::from_pem_slice(&pem).map_err(|_| unusable())?)
+        Self::from_certificate(&CertificateDer::from_pem_slice(&pem).map_err(|_| unusable())?)
             .ok_or_else(unusable)
     }
 
-    #[doc(hidden)]
-    #[must_use]
-    pub fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
+    pub fn from_certificate(certificate: &CertificateDer<'_>) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
         let names = parsed.subject_alternative_name().ok()?;
         let names = names
@@ -130,7 +124,6 @@ impl OwnCertificate {
     }
 
     /// Returns the time until expiry.
-    #[must_use]
     pub fn left(&self) -> Duration {
         let now = clock::since_epoch().as_secs();
         Duration::from_secs(self.not_after_unix_s.saturating_sub(now))
@@ -138,7 +131,6 @@ impl OwnCertificate {
 
     /// Returns whether renewal is due: within 30 days of expiry, or in the last third of the
     /// lifetime.
-    #[must_use]
     pub fn is_due(&self) -> bool {
         let life =
             Duration::from_secs(self.not_after_unix_s.saturating_sub(self.not_before_unix_s));
@@ -158,7 +150,7 @@ impl OwnCertificate {
         let chain = chain.map_err(|error| not_ours(error.to_string()))?;
         let renewed = chain
             .first()
-            .and_then(Self::of)
+            .and_then(Self::from_certificate)
             .ok_or_else(|| not_ours("it is not a certificate".to_owned()))?;
 
         if renewed.key != self.key {
@@ -228,7 +220,7 @@ pub(crate) struct RenewalSchedule {
 }
 
 impl RenewalSchedule {
-    pub(crate) fn of(files: &TlsFiles) -> Self {
+    pub(crate) fn from_files(files: &TlsFiles) -> Self {
         Self {
             files: files.clone(),
             since: Instant::now(),

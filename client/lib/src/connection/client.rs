@@ -104,7 +104,7 @@ impl Client {
         let renewal = profile
             .tls
             .as_ref()
-            .map(|files| Arc::new(RenewalSchedule::of(files)));
+            .map(|files| Arc::new(RenewalSchedule::from_files(files)));
         Ok(Self {
             links,
             current,
@@ -119,7 +119,6 @@ impl Client {
 
     /// Returns a client that follows changes of nodes by proof when it verifies a checkpoint under
     /// this profile's trust policy.
-    #[must_use]
     pub fn following_node_changes(self, policy: Arc<FollowedPolicy>) -> Self {
         Self {
             followed: Some(policy),
@@ -134,7 +133,6 @@ impl Client {
     /// Returns a client that invokes a callback once for each call without a response after three
     /// seconds, even if the node is waiting by design. The call continues. Readers that follow the
     /// log and calls to a single node ([`Self::pinned`]) are not reported.
-    #[must_use]
     pub fn telling_slow(self, on_slow: impl Fn(SlowCall) + Send + Sync + 'static) -> Self {
         Self {
             listener: Some(SlowCallListener::new(on_slow)),
@@ -144,7 +142,6 @@ impl Client {
 
     /// Returns a client for a single node, by its index in the profile, or `None` if the index is
     /// out of range.
-    #[must_use]
     pub fn pinned(&self, index: usize) -> Option<Self> {
         self.links().get(index).map(|link| self.pinned_to(link))
     }
@@ -166,7 +163,6 @@ impl Client {
     }
 
     /// Makes a node the preferred one, by its [`Link::endpoint`]. An unknown endpoint is ignored.
-    #[must_use]
     pub fn asking_first(self, endpoint: &str) -> Self {
         if let Some(link) = self
             .current_links()
@@ -179,7 +175,6 @@ impl Client {
     }
 
     /// Returns a client with a different retry policy.
-    #[must_use]
     pub fn with_retry(&self, retry: RetryPolicy) -> Self {
         Self {
             retry,
@@ -196,13 +191,11 @@ impl Client {
     }
 
     /// Returns the file of the profile that the client was created from.
-    #[must_use]
     pub fn profile_path(&self) -> &Path {
         &self.ledger.profile_path
     }
 
     /// Returns the retry policy.
-    #[must_use]
     pub fn retry(&self) -> RetryPolicy {
         self.retry
     }
@@ -219,13 +212,11 @@ impl Client {
 
     /// Returns the nodes that calls go to: the members among those of the profile, then those that
     /// were learned.
-    #[must_use]
     pub fn current_links(&self) -> &[Link] {
         self.links.newest(&self.ledger.topology)
     }
 
     /// Returns the node for the next attempt.
-    #[must_use]
     pub fn link(&self) -> &Link {
         let links = self.current_links();
         let index = self.current.load(Ordering::Relaxed) % links.len().max(1);
@@ -238,28 +229,21 @@ impl Client {
     }
 
     /// Returns the `Ingest` client of the node for the next attempt.
-    #[must_use]
     pub fn ingest_api(&self) -> IngestClient<LogChannel> {
         self.link().ingest_api()
     }
 
     /// Returns the `Audit` client of the node for the next attempt.
-    #[must_use]
     pub fn audit_api(&self) -> AuditClient<LogChannel> {
         self.link().audit_api()
     }
 
     /// Returns the `Control` client of the node for the next attempt.
-    #[must_use]
     pub fn control_api(&self) -> ControlClient<LogChannel> {
         self.link().control_api()
     }
 
     /// Sends a request, with the retries of [`Self::call`].
-    ///
-    /// # Errors
-    /// [`CallError`].
-    #[doc(hidden)]
     pub async fn send<R: RpcRequest>(&self, request: &R) -> Result<R::Response, CallError> {
         self.call(|link| request.clone().send_to(link)).await
     }
@@ -268,9 +252,6 @@ impl Client {
     /// attempts, and fails over to the next node after each node-specific fault.
     ///
     /// Use it only for idempotent requests. Every request except `ChangeMembership` is idempotent.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn call<T, F, Fut>(&self, mut call: F) -> Result<T, CallError>
     where
         F: FnMut(Link) -> Fut,
@@ -304,9 +285,6 @@ impl Client {
 
     /// Sends a hedged request: calls one node, and one more each time `hedge_delay` passes without
     /// a response. The first definite response wins, so a hanging node costs only that delay.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub(crate) async fn call_hedged<T, F, Fut>(
         &self,
         within: Duration,
@@ -376,7 +354,7 @@ impl Client {
     /// Runs after each successful call.
     fn maintain_in_background(&self) {
         self.renew_in_background();
-        self.ledger.member_checks.note_answer();
+        self.ledger.member_checks.mark_answered();
         self.learn_members_in_background();
     }
 
@@ -396,13 +374,13 @@ impl Client {
             self.current_links().len(),
             self.listener.as_ref(),
         )
-        .of_ended_log(self.ended_log())
+        .for_ended_log(self.ended_log())
     }
 
     /// Creates the retry state for a call that is not reported when it is slow.
     pub(crate) fn unmonitored_attempts(&self) -> RetryState {
         RetryState::begin(self.retry, self.current_links().len(), None)
-            .of_ended_log(self.ended_log())
+            .for_ended_log(self.ended_log())
     }
 
     /// Fails over to the next node, if the fault is node-specific and no other call has done so
@@ -436,7 +414,7 @@ pub(crate) async fn with_timeout<T>(
 ) -> Result<T, Fault> {
     match tokio::time::timeout(within, answer).await {
         Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(status)) => Err(Fault::of(&status)),
+        Ok(Err(status)) => Err(Fault::from_status(&status)),
         Err(_) => Err(Fault::TimedOut(within)),
     }
 }

@@ -22,18 +22,18 @@ pub enum Fault {
 }
 
 impl Fault {
-    pub(crate) fn of(status: &Status) -> Self {
+    pub(crate) fn from_status(status: &Status) -> Self {
         if is_transport_error(status) {
             Self::Connection(root_cause(status))
         } else {
-            Self::Refused(Refusal::of(status))
+            Self::Refused(Refusal::from_status(status))
         }
     }
 
     /// Returns whether an attempt with this status had no effect: a node said so, or none was
     /// reached.
     pub(crate) fn is_without_effect(status: &Status) -> bool {
-        match Self::of(status) {
+        match Self::from_status(status) {
             Self::Refused(refusal) => refusal.is_without_effect(),
             Self::Connection(_) | Self::TimedOut(_) => is_connect_error(status),
         }

@@ -30,7 +30,6 @@ pub struct FollowedPolicy {
 
 impl FollowedPolicy {
     /// `notify` gets one line whenever the trusted nodes change.
-    #[must_use]
     pub fn new(profile: &Profile, notify: fn(&str)) -> Self {
         Self {
             profile: profile.clone(),

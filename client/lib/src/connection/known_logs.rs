@@ -41,13 +41,11 @@ struct LogList {
 
 impl KnownLogs {
     /// Returns the number of the newest log.
-    #[must_use]
     pub fn newest(&self) -> u32 {
         u32::try_from(self.list.logs.len().saturating_sub(1)).unwrap_or(u32::MAX)
     }
 
     /// Returns the origin for which batches and commands are signed.
-    #[must_use]
     pub fn newest_origin(&self) -> &str {
         self.list
             .logs
@@ -56,7 +54,6 @@ impl KnownLogs {
     }
 
     /// Returns the origin of a log.
-    #[must_use]
     pub fn origin(&self, log: u32) -> Option<&str> {
         if log == 0 {
             Some(&self.ledger)
@@ -69,20 +66,18 @@ impl KnownLogs {
     }
 
     /// Returns whether one of the logs has this origin.
-    #[must_use]
     pub fn has(&self, origin: &str) -> bool {
         self.origin(logs::number(origin)) == Some(origin)
     }
 
     /// Returns how a log ended; `None` for the newest.
-    #[must_use]
     pub fn end(&self, log: u32) -> Option<&v1::Predecessor> {
         self.list.logs.get(log as usize)?.end.as_ref()
     }
 
     /// Returns which entries of a log are misdated, according to the nodes.
     pub(crate) fn misdated(&self, log: u32) -> Option<v1::MisdatedStretch> {
-        v1::MisdatedStretch::of_log(log, self.repairs())
+        v1::MisdatedStretch::for_log(log, self.repairs())
     }
 
     /// Returns every repair of the ledger's time, oldest first.
@@ -95,21 +90,18 @@ impl KnownLogs {
     }
 
     /// Returns whether any log ended with the loss of a majority.
-    #[must_use]
     pub fn has_loss(&self) -> bool {
         (0..self.newest()).any(|log| self.end(log).is_some_and(|end| end.loss().is_some()))
     }
 
     /// Returns whether an index is beyond the end of its log. Such an entry was lost, or lost
     /// machines wrote it after they came back.
-    #[must_use]
     pub fn is_beyond_end(&self, index: u64) -> bool {
         self.end(logs::log_of(index))
             .is_some_and(|end| index >= end.size)
     }
 
     /// Returns a node's unverified description of every log; empty while there is only one.
-    #[must_use]
     pub fn summaries(&self) -> &[v1::LogSummary] {
         &self.list.logs
     }
@@ -180,7 +172,7 @@ impl KnownLogs {
 
         Self {
             ledger: self.ledger.clone(),
-            list: LogList::of(chosen, settled),
+            list: LogList::new(chosen, settled),
         }
     }
 
@@ -209,7 +201,7 @@ impl KnownLogs {
 }
 
 impl LogList {
-    fn of(logs: &[v1::LogSummary], settled: u32) -> Self {
+    fn new(logs: &[v1::LogSummary], settled: u32) -> Self {
         let mut logs: Vec<_> = logs
             .iter()
             .map(|log| v1::LogSummary {
@@ -348,7 +340,7 @@ impl KnownLogsCache {
             };
             KnownLogs {
                 ledger: known.ledger.clone(),
-                list: LogList::of(logs, known.list.settled),
+                list: LogList::new(logs, known.list.settled),
             }
         });
         is_same

@@ -102,7 +102,7 @@ fn names(profile: &Profile) -> Vec<String> {
 
 impl KnownMembers {
     /// What the profile alone says.
-    pub(crate) fn of(profile: &Profile) -> Self {
+    pub(crate) fn from_profile(profile: &Profile) -> Self {
         let voters = BTreeSet::new();
         let spares = names(profile).into_iter().collect();
         let servers = BTreeSet::new();
@@ -240,7 +240,6 @@ impl KnownMembers {
 impl Profile {
     /// Returns the profile with the members that its clients have learned, too. Use it with
     /// [`Self::only`].
-    #[must_use]
     pub fn with_learned_members(&self) -> Self {
         let learned = KnownMembers::read(&KnownMembers::beside(self), self)
             .map(|known| known.nodes())
@@ -268,7 +267,7 @@ mod tests {
             .iter()
             .map(|host| Endpoint::parse(&endpoint(host)).unwrap())
             .collect();
-        KnownMembers::of(&Profile {
+        KnownMembers::from_profile(&Profile {
             path: PathBuf::new(),
             origin: "ledger".to_owned(),
             endpoints,

@@ -49,7 +49,6 @@ pub enum ProfileError {
         /// The profile's endpoints.
         endpoints: Vec<String>,
     },
-    /// An endpoint is not `http://HOST:PORT` or `https://HOST:PORT`.
     #[error("endpoint {0:?} is not http://HOST:PORT or https://HOST:PORT")]
     Endpoint(String),
     /// An endpoint without TLS is not on this machine.
@@ -57,7 +56,6 @@ pub enum ProfileError {
         "endpoint {0:?} has no TLS: use https://, because http:// is for loopback addresses only"
     )]
     PlaintextBeyondLoopback(String),
-    /// An endpoint with TLS, and no `[tls]` table.
     #[error("endpoint {0:?} needs a [tls] table with roots, certificate and key")]
     TlsMissing(String),
     /// The policy file is invalid.
@@ -98,9 +96,6 @@ pub(crate) enum ChannelKind {
 
 impl Endpoint {
     /// Parses `https://HOST:PORT`, or `http://LOOPBACK:PORT`.
-    ///
-    /// # Errors
-    /// [`ProfileError::Endpoint`] and [`ProfileError::PlaintextBeyondLoopback`].
     pub fn parse(text: &str) -> Result<Self, ProfileError> {
         let malformed = || ProfileError::Endpoint(text.to_owned());
         let uri: Uri = text.parse().map_err(|_| malformed())?;
@@ -316,9 +311,6 @@ impl Profile {
 
     /// Returns the profile with the endpoint of one node alone: `HOST:PORT` or `HOST` of it, or its
     /// whole text.
-    ///
-    /// # Errors
-    /// [`ProfileError::OtherNode`].
     pub fn only(&self, node: &str) -> Result<Self, ProfileError> {
         let endpoints: Vec<Endpoint> = self
             .endpoints
@@ -342,9 +334,6 @@ impl Profile {
 
     /// Reads the `[[logs]]` tables from the profile's file. Returns none if its path is not a
     /// regular file.
-    ///
-    /// # Errors
-    /// [`ProfileError`].
     pub fn ended_logs(&self) -> Result<Vec<EndedLog>, ProfileError> {
         if self.path.is_file() {
             ProfileFile::read(&self.path)?.ended_logs()
@@ -354,9 +343,6 @@ impl Profile {
     }
 
     /// Reads the trust policy that the profile names.
-    ///
-    /// # Errors
-    /// [`ProfileError::Unreadable`] and [`ProfileError::Policy`].
     pub fn load_policy(&self) -> Result<Policy, ProfileError> {
         let bytes = read_lines(&self.policy).map_err(|source| ProfileError::Unreadable {
             path: self.policy.clone(),

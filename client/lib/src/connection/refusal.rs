@@ -22,7 +22,7 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    pub(crate) fn of(status: &Status) -> Self {
+    pub(crate) fn from_status(status: &Status) -> Self {
         let details = status.get_error_details();
         let info = details.error_info();
         Self {
@@ -42,14 +42,12 @@ impl Refusal {
     }
 
     /// Returns a value as a number.
-    #[must_use]
     pub fn number(&self, name: &str) -> Option<u64> {
         self.values.get(name)?.parse().ok()
     }
 
     /// Returns whether a retry may succeed. Retrying a batch or a command is always safe: both are
     /// idempotent.
-    #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self.code {
             Code::Unavailable | Code::DeadlineExceeded => true,
@@ -64,7 +62,6 @@ impl Refusal {
     }
 
     /// Returns whether the request had no effect and never will; false if that is unknown.
-    #[must_use]
     pub fn is_without_effect(&self) -> bool {
         match self.reason {
             Reason::FateUnknown
@@ -93,7 +90,6 @@ impl Refusal {
     }
 
     /// Returns whether the caller or a signer lacks permission.
-    #[must_use]
     pub fn is_denial(&self) -> bool {
         matches!(self.code, Code::PermissionDenied | Code::Unauthenticated)
     }

@@ -59,7 +59,6 @@ pub enum CallError {
 
 impl CallError {
     /// Returns whether a retry may succeed.
-    #[must_use]
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::GaveUp { .. })
     }
@@ -70,7 +69,6 @@ impl CallError {
     }
 
     /// Returns the ledger's last refusal, if any.
-    #[must_use]
     pub fn refusal(&self) -> Option<&Refusal> {
         match self {
             Self::Refused(refusal) => Some(refusal),
@@ -82,8 +80,6 @@ impl CallError {
     }
 
     /// Returns whether the ledger's last refusal has this reason.
-    #[doc(hidden)]
-    #[must_use]
     pub fn has_reason(&self, reason: Reason) -> bool {
         self.refusal()
             .is_some_and(|refusal| refusal.reason == reason)
@@ -125,7 +121,7 @@ impl RetryState {
     }
 
     /// Gives up as soon as every endpoint lacks this ended log: retrying cannot help.
-    pub(crate) fn of_ended_log(self, log: Option<u32>) -> Self {
+    pub(crate) fn for_ended_log(self, log: Option<u32>) -> Self {
         Self {
             ended: log.map(|log| (log, BTreeSet::new())),
             ..self
@@ -265,9 +261,11 @@ mod tests {
     #[test]
     fn detailed_refusal_is_not_a_connection_error() {
         let status = Status::unavailable("no leader");
-        assert!(matches!(Fault::of(&status), Fault::Refused(refusal) if refusal.is_retryable()));
+        assert!(
+            matches!(Fault::from_status(&status), Fault::Refused(refusal) if refusal.is_retryable())
+        );
         assert!(matches!(
-            Fault::of(&Status::unknown("h2 protocol error")),
+            Fault::from_status(&Status::unknown("h2 protocol error")),
             Fault::Connection(_)
         ));
     }
@@ -284,7 +282,7 @@ mod tests {
             "the clock is off",
             details,
         );
-        let fault = Fault::of(&status);
+        let fault = Fault::from_status(&status);
         assert!(fault.is_retryable() && fault.is_node_specific());
         assert!(
             matches!(fault, Fault::Refused(refusal) if refusal.reason == crate::Reason::ClockNotTrusted)

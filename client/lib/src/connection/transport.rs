@@ -200,7 +200,7 @@ async fn renew_if_expired(
         Ok(response) => response.into_inner().certificates,
         // The server of an ended log has no renewals, and has accepted the certificate.
         Err(status) if status.code() == tonic::Code::Unimplemented => Vec::new(),
-        Err(status) => return Err(expired(Fault::of(&status).to_string())),
+        Err(status) => return Err(expired(Fault::from_status(&status).to_string())),
     };
 
     for certificate in certificates {

@@ -18,9 +18,6 @@ pub struct UnprovenActivation {
 impl Client {
     /// Returns the rules in force, without their text if entry `known_index` activated them.
     /// Returns `None` if the caller may not read them.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn active_rules(
         &self,
         collector_id: &str,
@@ -40,9 +37,6 @@ impl Client {
 
     /// Proves the activation in a response of [`Self::active_rules`], and returns the files that it
     /// lists. The stream is the node's, and is checked against them when it is inflated.
-    ///
-    /// # Errors
-    /// [`UnprovenActivation`].
     pub async fn proven_bundle(
         &self,
         policy: &Policy,
@@ -80,9 +74,6 @@ impl Client {
 
     /// Returns the next erasures of a collector's tenant. `after` is 0, or the last response's
     /// `next_after`.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn erasures_after(
         &self,
         collector_id: &str,

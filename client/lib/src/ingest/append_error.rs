@@ -134,7 +134,6 @@ impl AppendError {
     }
 
     /// Returns whether a retry of the same call may succeed without intervention.
-    #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Call(error) | Self::Lane(LaneError::Call(error)) => error.is_retryable(),

@@ -53,7 +53,6 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Self::await_approvals`].
-    #[doc(hidden)]
     pub async fn denial_reason(
         &self,
         collector_id: &str,

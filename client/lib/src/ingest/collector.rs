@@ -74,7 +74,6 @@ pub struct AppendReport {
 
 impl AppendReport {
     /// Counts the events that the receipts cover.
-    #[must_use]
     pub fn events(&self) -> usize {
         self.receipts
             .iter()
@@ -179,19 +178,16 @@ impl Collector {
     }
 
     /// Returns the newest epoch that this journal has opened; 0 before the first.
-    #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.journal.state().epoch()
     }
 
     /// Counts the pending batches: sent and unacknowledged, by this process or an earlier one.
-    #[must_use]
     pub fn waiting(&self) -> usize {
         self.journal.state().waiting_count()
     }
 
     /// Counts the events in the pending batches.
-    #[must_use]
     pub fn waiting_events(&self) -> usize {
         self.journal
             .state()
@@ -201,19 +197,16 @@ impl Collector {
     }
 
     /// Counts the source keys that the journal keeps for deduplication.
-    #[must_use]
     pub fn known_sources(&self) -> usize {
         self.journal.state().source_count()
     }
 
     /// Returns the journal's directory.
-    #[must_use]
     pub fn journal_directory(&self) -> &Path {
         self.journal.directory()
     }
 
     /// Returns whether an event from this source is in the journal.
-    #[must_use]
     pub fn knows(&self, source: &crate::SourceKey) -> bool {
         self.journal.state().knows(source)
     }
@@ -256,9 +249,6 @@ impl Collector {
     /// Resolves the batches that an earlier process left unacknowledged, and opens the lane.
     /// [`Self::append`] does this automatically, except after [`AppendError::TakenOver`]: taking
     /// the lane back needs an explicit call.
-    ///
-    /// # Errors
-    /// [`AppendError`].
     pub async fn recover(&mut self) -> Result<AppendReport, AppendError> {
         let report = if self.migration.is_some() {
             self.ready().await?
@@ -402,7 +392,6 @@ impl Collector {
     }
 
     /// Returns the offset reached in the source of [`Self::append_read`].
-    #[must_use]
     pub fn read_to(&self) -> SourceOffset {
         self.journal.state().read()
     }
@@ -471,9 +460,6 @@ impl Collector {
     }
 
     /// Waits for the receipts of all pending batches, including those of an earlier process.
-    ///
-    /// # Errors
-    /// [`AppendError`].
     pub async fn flush(&mut self) -> Result<AppendReport, AppendError> {
         let report = self.flush_all().await?;
         Ok(self.mark_reported(report))
@@ -575,7 +561,7 @@ impl Collector {
 
             match batches.last_mut().filter(|batch| batch.has_capacity(bytes)) {
                 Some(batch) => batch.push(event),
-                None => batches.push(DraftBatch::of(event)),
+                None => batches.push(DraftBatch::from_event(event)),
             }
         }
 

@@ -14,5 +14,4 @@ pub use policy::{
 };
 pub(crate) use policy::{PAYLOAD_BYTES_MAX, name_owners};
 pub use queue::{ContentLimits, ContentQueue, ContentStats, QueueMark};
-#[doc(hidden)]
 pub use sealed_store::{RecordId, SealedStore, SealingKey};

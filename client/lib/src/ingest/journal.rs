@@ -364,7 +364,7 @@ impl Journal {
     }
 
     fn found(&mut self, lane: &LaneName) -> Result<(), JournalError> {
-        self.append(Step::Founded(HeaderRecord::of(lane)))?;
+        self.append(Step::Founded(HeaderRecord::from_lane(lane)))?;
         self.file.sync_all().map_err(at(&self.directory))?;
         sync_directory(&self.directory)
     }

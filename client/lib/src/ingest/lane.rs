@@ -90,7 +90,6 @@ pub struct ChainPosition {
 
 impl ChainPosition {
     /// Returns the first position of a new epoch, from the ledger's response to an open request.
-    #[must_use]
     pub fn opened(answer: &v1::OpenLaneResponse) -> Option<Self> {
         let last = answer.last.as_ref()?;
         let previous = last.digest.as_slice().try_into().ok()?;
@@ -122,12 +121,12 @@ impl ChainPosition {
     /// Returns whether this batch, signed for `origin`, directly precedes this position.
     pub(crate) fn follows(&self, batch: &v1::Batch, origin: &str) -> bool {
         self.last == (Epoch(batch.epoch), Sequence(batch.sequence))
-            && batch_signed_bytes(origin, &statement(batch))
-                .is_ok_and(|signed| *BatchDigest::of(&signed).as_bytes() == self.previous)
+            && batch_signed_bytes(origin, &statement(batch)).is_ok_and(|signed| {
+                *BatchDigest::from_signed_bytes(&signed).as_bytes() == self.previous
+            })
     }
 
     /// Returns the epoch and sequence of the preceding batch; zeros before the first.
-    #[must_use]
     pub fn last(&self) -> (Epoch, Sequence) {
         self.last
     }
@@ -150,13 +149,11 @@ impl fmt::Debug for LaneSigner {
 
 impl LaneSigner {
     /// Creates a signer with the collector's registered key.
-    #[must_use]
     pub fn new(name: LaneName, key: Arc<SigningKey>) -> Self {
         Self { name, key }
     }
 
     /// Returns the same collector's signer for another lane.
-    #[must_use]
     pub fn on_lane(&self, lane: u32) -> Self {
         Self {
             name: LaneName {
@@ -168,16 +165,12 @@ impl LaneSigner {
     }
 
     /// Returns the lane's name.
-    #[must_use]
     pub fn name(&self) -> &LaneName {
         &self.name
     }
 
     /// Signs the batch at `at`, and returns it with the next position. An empty batch closes the
     /// epoch.
-    ///
-    /// # Errors
-    /// [`LaneError::TooLarge`] and [`LaneError::Layout`].
     pub fn sign(
         &self,
         at: &ChainPosition,
@@ -206,14 +199,11 @@ impl LaneSigner {
         let signed = batch_signed_bytes(origin, &statement(&batch))?;
         batch.signature = self.key.sign(&signed).to_vec();
 
-        Ok((batch, at.after(&BatchDigest::of(&signed))))
+        Ok((batch, at.after(&BatchDigest::from_signed_bytes(&signed))))
     }
 
     /// Opens the lane in the newest log, which fences every older epoch. Retries reuse the nonce,
     /// so the request is idempotent.
-    ///
-    /// # Errors
-    /// [`LaneError`].
     pub async fn open(&self, client: &Client) -> Result<ChainPosition, LaneError> {
         self.open_with(client, new_nonce()?, &[]).await
     }
@@ -297,22 +287,17 @@ pub struct VolatileLane {
 
 impl VolatileLane {
     /// Opens the lane.
-    ///
-    /// # Errors
-    /// [`LaneError`].
     pub async fn open(client: &Client, signer: LaneSigner) -> Result<Self, LaneError> {
         let next = signer.open(client).await?;
         Ok(Self { signer, next })
     }
 
     /// Continues a chain at a known position.
-    #[must_use]
     pub fn at(signer: LaneSigner, next: ChainPosition) -> Self {
         Self { signer, next }
     }
 
     /// Returns the position of the next batch.
-    #[must_use]
     pub fn next(&self) -> &ChainPosition {
         &self.next
     }

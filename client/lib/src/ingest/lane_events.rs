@@ -42,9 +42,6 @@ pub struct LaneEventReader {
 impl Client {
     /// Returns the epoch and sequence of a lane's newest batch, as far as the responding node has
     /// applied the log; zeros before the first.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn newest_batch(&self, lane: &LaneName) -> Result<(Epoch, Sequence), CallError> {
         let request = v1::GetCollectorHeadRequest {
             collector_id: lane.collector_id.clone(),
@@ -62,7 +59,6 @@ impl Client {
 
 impl LaneEventReader {
     /// Begins after `cursor`.
-    #[must_use]
     pub fn new(client: &Client, lane: &LaneName, cursor: LaneCursor) -> Self {
         Self {
             client: client.clone(),
@@ -74,9 +70,6 @@ impl LaneEventReader {
 
     /// Returns the next page, which may be empty, or `None` at the end of what the responding node
     /// has applied.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn next_page(&mut self) -> Result<Option<Vec<v1::LaneEvent>>, CallError> {
         let LaneCursor {
             log,
@@ -88,7 +81,7 @@ impl LaneEventReader {
             after_epoch: epoch.0,
             after_sequence: sequence.0,
         };
-        let page = self.client.of_log(log).send(&request).await?;
+        let page = self.client.for_log(log).send(&request).await?;
 
         match page.last {
             Some(last) => {
@@ -109,9 +102,6 @@ impl LaneEventReader {
 
     /// Like [`Self::next_page`], but returns `None` only once the batch `last` was read: it waits
     /// for a lagging node.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn next_page_until(
         &mut self,
         last: (Epoch, Sequence),
@@ -150,7 +140,6 @@ impl LaneEventReader {
 
     /// Returns whether an error means that the list is unavailable: no node has the ended log, and a log
     /// server does not list lanes.
-    #[must_use]
     pub fn is_unlistable(error: &CallError) -> bool {
         error.refusal().is_some_and(|refusal| {
             refusal.code == Code::Unimplemented || refusal.reason == Reason::LogNotHere

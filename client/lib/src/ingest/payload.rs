@@ -57,7 +57,6 @@ pub enum PayloadRead {
 
 /// Computes the commitment to a payload, for use in an event. The salt must be random, and be kept
 /// with the content.
-#[must_use]
 pub fn commit_to(name: &str, media_type: &str, salt: &[u8; 32], content: &[u8]) -> v1::Commitment {
     v1::Commitment {
         name: name.to_owned(),
@@ -86,9 +85,6 @@ impl Client {
 
     /// Reads a payload and verifies it against the commitment in a verified entry. The ledger
     /// records the access.
-    ///
-    /// # Errors
-    /// [`PayloadError`].
     pub async fn payload(
         &self,
         index: EntryIndex,
@@ -115,7 +111,9 @@ impl Client {
         };
         match (refusal.reason, refusal.number("entry")) {
             (Reason::PayloadErased, Some(by)) => Ok(PayloadRead::Erased { by: EntryIndex(by) }),
-            (Reason::PayloadNotUploaded, _) if DroppedPayload::of(commitment).is_some() => {
+            (Reason::PayloadNotUploaded, _)
+                if DroppedPayload::from_commitment(commitment).is_some() =>
+            {
                 Ok(PayloadRead::NotHeld(Reason::PayloadDropped))
             }
             (reason @ (Reason::PayloadNotUploaded | Reason::PayloadExpired), _) => {
@@ -126,9 +124,6 @@ impl Client {
     }
 
     /// Returns the progress of an erasure on every node.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn erasure(
         &self,
         request: v1::GetErasureRequest,
@@ -137,9 +132,6 @@ impl Client {
     }
 
     /// Returns the payload retention of a tenant.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn retention(&self, tenant_id: &str) -> Result<v1::RetentionReport, CallError> {
         let request = v1::GetRetentionRequest {
             tenant_id: tenant_id.to_owned(),
@@ -152,7 +144,7 @@ impl Client {
 pub fn refusal_of(status: v1::PayloadStatus) -> Option<Refusal> {
     let code = Code::from(status.code);
     (code != Code::Ok).then(|| {
-        Refusal::of(&Status::with_details(
+        Refusal::from_status(&Status::with_details(
             code,
             status.message,
             status.details.into(),

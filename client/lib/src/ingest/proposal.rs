@@ -64,7 +64,6 @@ impl From<ContentError> for ProposeError {
 
 impl ProposeError {
     /// Returns whether a retry of the same proposal may get a verdict without intervention.
-    #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::NoLaneFree(_) | Self::Late(_) => true,
@@ -111,9 +110,6 @@ struct ExactArguments(String);
 impl Proposal {
     /// Creates a proposal from an intent event. Its id and observation time are set when it is
     /// proposed.
-    ///
-    /// # Errors
-    /// [`ProposeError::NotAnIntent`].
     pub fn new(event: v1::Event) -> Result<Self, ProposeError> {
         if !matches!(event.body, Some(Body::ActionIntent(_))) {
             return Err(ProposeError::NotAnIntent);
@@ -136,9 +132,6 @@ impl Proposal {
     /// The privacy filter keys their digest and redacts them, as [`ContentPolicy::bind_arguments`]
     /// describes. They are stored as a payload if the call needs approval, and with a
     /// [`ContentQueue`] for every call. That needs an initiator, who may have them erased.
-    ///
-    /// # Errors
-    /// [`ProposeError::NoRandomness`].
     pub fn with_arguments(mut self, text: &str) -> Result<Self, ProposeError> {
         if let Some(Body::ActionIntent(intent)) = &mut self.event.body {
             intent.action_digest = Sha256::digest(text).to_vec();
@@ -164,7 +157,6 @@ impl Proposal {
 
     /// For a caller that has applied the [`Privacy`] filter and [`ContentPolicy::bind_arguments`]
     /// itself, and passes what the latter returned.
-    #[must_use]
     pub fn filtered(self, arguments: Option<Content>) -> Self {
         Self {
             exact_arguments: None,
@@ -178,7 +170,6 @@ impl Proposal {
     /// Sends the intent as it is stated. From apply version 7 the activated tool maps read a
     /// proposal and its arguments otherwise, and an allowed call that they cannot read is denied.
     /// The ledger takes this only from an exempt collector, or with the event's `tool_maps_digest`.
-    #[must_use]
     pub fn without_tool_maps(self) -> Self {
         Self {
             needs_maps: false,
@@ -187,7 +178,6 @@ impl Proposal {
     }
 
     /// Says whose share of the [`ContentQueue`] the arguments use, and when they are stored.
-    #[must_use]
     pub fn stored_for(self, caller: &str, storage: ArgumentStorage) -> Self {
         Self {
             caller: caller.to_owned(),
@@ -198,14 +188,12 @@ impl Proposal {
 
     /// Sets the timeout for a verdict; the default is three seconds. Losing the leader costs more
     /// than one second.
-    #[must_use]
     pub fn within(self, within: Duration) -> Self {
         Self { within, ..self }
     }
 
     /// Sets how long to wait for a required approval, after which the action is proposed again.
     /// Only a [`crate::Proposer`] waits.
-    #[must_use]
     pub fn waiting_for_approval(self, timeout: Duration) -> Self {
         Self {
             approval_timeout: timeout,
@@ -215,7 +203,6 @@ impl Proposal {
 
     /// Lets another process report the outcome, with [`crate::Collector::report_on`]. After this
     /// timeout the outcome is UNKNOWN.
-    #[must_use]
     pub fn reported_elsewhere(self, within: Duration) -> Self {
         Self {
             outcome_timeout: within,
@@ -310,7 +297,10 @@ pub struct ProposalDecision {
 
 impl<P> ProposalResult<P> {
     /// Classifies a decision. An unspecified verdict does not allow the action.
-    pub(crate) fn of(decided: ProposalDecision, allow: impl FnOnce(ProposalDecision) -> P) -> Self {
+    pub(crate) fn new(
+        decided: ProposalDecision,
+        allow: impl FnOnce(ProposalDecision) -> P,
+    ) -> Self {
         match decided.receipt.verdict() {
             _ if decided.receipt.rejection != 0 => Self::Rejected(decided),
             v1::Verdict::Allow => Self::Allowed(allow(decided)),

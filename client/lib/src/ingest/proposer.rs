@@ -285,7 +285,6 @@ impl Proposer {
     }
 
     /// Returns how many outcomes were reported and are not in the log yet.
-    #[must_use]
     pub fn waiting_outcomes(&self) -> u64 {
         self.0
             .lanes

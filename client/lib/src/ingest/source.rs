@@ -13,8 +13,7 @@ impl SourceKey {
 
     /// Derives a key from the parts that identify an item in its source; `kind` separates different
     /// kinds of sources.
-    #[must_use]
-    pub fn of(kind: &str, parts: &[&[u8]]) -> Self {
+    pub fn new(kind: &str, parts: &[&[u8]]) -> Self {
         let mut hasher = blake3::Hasher::new_derive_key("proofline/v1 source key");
         for part in [kind.as_bytes()].iter().chain(parts) {
             hasher
@@ -44,7 +43,6 @@ pub struct SourceEvent {
 
 impl SourceEvent {
     /// Wraps an event without a source key.
-    #[must_use]
     pub fn once(event: &proofline_proto::v1::Event) -> Self {
         Self {
             event: prost::Message::encode_to_vec(event).into(),
@@ -53,7 +51,6 @@ impl SourceEvent {
     }
 
     /// Wraps an event from a source that may be read again.
-    #[must_use]
     pub fn read_from(source: SourceKey, event: &proofline_proto::v1::Event) -> Self {
         Self {
             source: Some(source),

@@ -34,14 +34,12 @@ impl TokenKeySet {
     pub const KEYS_PATH: &str = "jwks.json";
 
     /// Returns `None` without keys.
-    #[must_use]
     pub fn issuer(&self) -> Option<&str> {
         self.0.first().map(|key| key.issuer.as_str())
     }
 
     /// Returns the document of OpenID Connect Discovery, or `None` without keys. Nobody signs in at
     /// the issuer, so it has only the members that verifiers require.
-    #[must_use]
     pub fn discovery(&self) -> Option<Value> {
         let issuer = self.issuer()?;
         Some(json!({
@@ -54,7 +52,6 @@ impl TokenKeySet {
     }
 
     /// Returns the JWK set.
-    #[must_use]
     pub fn jwks(&self) -> Value {
         let keys = self.0.iter().flat_map(|registration| &registration.key);
         json!({ "keys": keys.map(public_jwk).collect::<Vec<_>>() })
@@ -64,9 +61,6 @@ impl TokenKeySet {
 impl Client {
     /// Lists a tenant's token keys, unverified. `collector_id` is the caller's, or empty for one
     /// that has a role.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn token_keys(
         &self,
         tenant: &str,
@@ -81,9 +75,6 @@ impl Client {
 
     /// Proves that the log registers a listed key for a tenant. So a single node can keep a key in
     /// the set, but cannot add one.
-    ///
-    /// # Errors
-    /// [`UnprovenTokenKey`].
     pub async fn prove_token_key(
         &self,
         policy: &Policy,
@@ -108,9 +99,6 @@ impl Client {
     }
 
     /// Asks whether the token in an entry of a collector may be handed out again.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn check_token(
         &self,
         collector_id: &str,
@@ -126,7 +114,6 @@ impl Client {
 }
 
 /// Returns a public key as a JWK (RFC 7517).
-#[must_use]
 pub fn public_jwk(key: &v1::TokenKey) -> Value {
     let mut jwk = required_members(key.algorithm(), &key.public_key);
     if let Some(members) = jwk.as_object_mut() {
@@ -138,7 +125,6 @@ pub fn public_jwk(key: &v1::TokenKey) -> Value {
 }
 
 /// Reads the public JWK of a P-256 or RSA key. Its id becomes its thumbprint.
-#[must_use]
 pub fn read_jwk(jwk: &Value) -> Option<v1::TokenKey> {
     let text = |name| jwk.get(name)?.as_str();
     let bytes = |name| BASE64_URL_SAFE_NO_PAD.decode(text(name)?).ok();

@@ -96,23 +96,16 @@ impl TokenSigningKey {
     }
 
     /// Returns the public half.
-    #[must_use]
     pub fn public(&self) -> &v1::TokenKey {
         &self.public
     }
 
     /// Signs claims as an access token (RFC 9068).
-    ///
-    /// # Errors
-    /// [`TokenKeyError::NoRandomness`].
     pub fn sign(&self, claims: &impl Serialize) -> Result<String, TokenKeyError> {
         self.sign_as("at+jwt", claims)
     }
 
     /// Like [`Self::sign`], with another `typ` in the header.
-    ///
-    /// # Errors
-    /// [`TokenKeyError::NoRandomness`].
     pub fn sign_as(
         &self,
         token_type: &str,

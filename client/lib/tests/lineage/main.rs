@@ -12,11 +12,10 @@
 
 // Of the shared modules.
 use base64 as _;
+use flate2 as _;
 use sha2 as _;
 
 mod answers;
-// The verifier's test modules below need it.
-use flate2 as _;
 
 #[path = "../../../../verifier/tests/verifier/evidence_file.rs"]
 mod evidence_file;

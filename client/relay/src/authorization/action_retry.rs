@@ -78,7 +78,7 @@ impl Authorizer {
         event.observed_unix_ns = clock::now_unix_ns();
 
         self.telemetry
-            .note_authorization(caller, request.via, event)
+            .record_authorization(caller, request.via, event)
             .await;
         Ok(())
     }

@@ -160,7 +160,7 @@ impl Authorizer {
             {
                 self.outcomes.report_unasked(ran, id, outcome).await?;
             }
-            outcome = OutcomeReport::of_status(ReportedStatus::Cancelled, REWRITTEN.to_owned());
+            outcome = OutcomeReport::from_status(ReportedStatus::Cancelled, REWRITTEN.to_owned());
             stays_open = false;
         }
 
@@ -179,7 +179,7 @@ impl Authorizer {
                 .and_then(|it| it.call);
             match self
                 .outcomes
-                .report_queued(&key, (logged.as_ref(), call.as_deref()), outcome, false)
+                .report_queued(&key, logged.as_ref(), call.as_deref(), outcome, false)
                 .await
             {
                 // An older log cannot tell a repeated report from another one.
@@ -194,7 +194,7 @@ impl Authorizer {
         if is_final {
             self.storage
                 .store
-                .write_best_effort(vec![records.note_outcome(root, call_id)])
+                .write_best_effort(vec![records.mark_ended(root, call_id)])
                 .await;
         }
         Ok(())
@@ -217,7 +217,7 @@ impl Authorizer {
                 .report_running(&key, logged, &mut outcome, false);
             if running.await?.is_none() {
                 self.outcomes
-                    .report_queued(&key, (logged, None), outcome, false)
+                    .report_queued(&key, logged, None, outcome, false)
                     .await?;
             }
             Ok::<_, ApiError>(())
@@ -384,7 +384,7 @@ impl Authorizer {
         let mut candidates = Vec::new();
         for logged in self
             .logged
-            .of_hook(&exact_key, &report.call.session, like, deadline)
+            .for_hook(&exact_key, &report.call.session, like, deadline)
             .await?
         {
             let Some((record, _)) = record_of(&logged)? else {

@@ -297,7 +297,8 @@ impl IntentBuilder {
             .trace(
                 &mut intent.event,
                 &call.targets,
-                (&tree, call.maps.apply_version),
+                &tree,
+                call.maps.apply_version,
                 arguments,
             )
             .await

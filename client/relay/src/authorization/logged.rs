@@ -73,7 +73,7 @@ impl LoggedCalls {
     }
 
     /// Also finds the hooked calls of a session with the call id of `like`, or else with its content.
-    pub(super) async fn of_hook(
+    pub(super) async fn for_hook(
         &self,
         key: &str,
         session: &str,
@@ -122,7 +122,7 @@ impl LoggedCalls {
         match timeout_at(deadline, client.send(request)).await {
             Ok(Ok(response)) => {
                 if response.other_keys {
-                    self.progress.note_other_keys();
+                    self.progress.mark_other_keys();
                 }
                 Ok(response.calls)
             }

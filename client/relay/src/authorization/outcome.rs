@@ -101,7 +101,7 @@ impl OutcomeRecorder {
             Err(_) if own.is_some() => None,
             logged => logged?,
         };
-        self.report_queued(&key, (logged.as_ref(), None), report, wait)
+        self.report_queued(&key, logged.as_ref(), None, report, wait)
             .await
     }
 

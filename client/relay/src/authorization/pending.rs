@@ -32,7 +32,7 @@ pub(super) struct PendingRequest {
 
 impl PendingRequest {
     /// Rebuilds a request from its record, to propose it again.
-    pub(super) fn of(record: &CallRecord, arguments: Option<Content>) -> Self {
+    pub(super) fn from_record(record: &CallRecord, arguments: Option<Content>) -> Self {
         let (key, caller, id) = request_of(&record.intent);
         Self {
             id: id.to_owned(),

@@ -69,7 +69,8 @@ impl TargetTracer {
         &self,
         event: &mut v1::Event,
         call: &CallTargets,
-        (tree, apply_version): (&SessionTree, u32),
+        tree: &SessionTree,
+        apply_version: u32,
         arguments: (&Value, Option<&Content>),
     ) -> Result<TracedTargets, Fault> {
         // Incidental targets alone need the texts only if the tree may have an untrusted result.
@@ -110,7 +111,7 @@ impl TargetTracer {
             .as_ref()
             .and_then(|attribution| attribution.agent.as_ref())
             .map_or("", |agent| &agent.agent_id);
-        let searchable = SessionTexts::of_searchable(texts.iter().map(|text| &text.searchable));
+        let searchable = SessionTexts::from_searchable(texts.iter().map(|text| &text.searchable));
         let mut traced = Vec::new();
         let mut new_targets = Vec::new();
         for target in call.targets.iter().take(SEARCHED_MAX) {

@@ -120,7 +120,7 @@ impl Authorizer {
             }
             return self
                 .decide(
-                    PendingRequest::of(&record, None),
+                    PendingRequest::from_record(&record, None),
                     RequestLookup::NotFound,
                     recipient,
                     deadline,
@@ -128,7 +128,7 @@ impl Authorizer {
                 .await;
         }
         self.verdicts
-            .adopt(PendingRequest::of(&record, None), &logged)
+            .adopt(PendingRequest::from_record(&record, None), &logged)
             .await?
             .answer()
     }

@@ -121,7 +121,8 @@ impl ShellTokens {
 
     pub(crate) async fn exchange(
         &self,
-        (ticket, audience): (&str, &str),
+        ticket: &str,
+        audience: &str,
         proposer: &Proposer,
     ) -> Result<ShellToken, ApiError> {
         let ticket = self.verify(ticket)?;

@@ -158,7 +158,7 @@ impl VerdictResolver {
 
                 // The approval is for the stored intent. But the ledger takes none that stale maps
                 // have read, and a push must not send other commits.
-                let stored = PendingRequest::of(record, arguments.clone());
+                let stored = PendingRequest::from_record(record, arguments.clone());
                 match attempt {
                     Attempt::Request(retry) if retry.replaces(&stored) => *retry,
                     _ => stored,
@@ -325,12 +325,12 @@ impl VerdictResolver {
         match result {
             Ok(verdict) => {
                 let decision = decision_of(verdict);
-                progress.note_reachable();
-                progress.note_entry(decision.index);
+                progress.mark_reachable();
+                progress.record_entry(decision.index);
 
                 let findings = &decision.receipt.findings;
                 if built_in::is_among(OTHER_TENANT_KEYS, findings) {
-                    progress.note_other_keys();
+                    progress.mark_other_keys();
                 }
                 if findings.iter().any(|finding| finding.containment_id != 0) {
                     self.policy
@@ -338,7 +338,7 @@ impl VerdictResolver {
                         .observe_denial(pending.session_id());
                 }
             }
-            Err(error) if error.is_retryable() => progress.note_unreachable(),
+            Err(error) if error.is_retryable() => progress.mark_unreachable(),
             // Two clones of a running machine that only request verdicts would never conflict on
             // lane 0.
             Err(error) if is_lane_conflict(error) => progress.lane_conflict.notify_one(),
@@ -389,7 +389,7 @@ impl VerdictResolver {
             ProposalResult::Rejected(decision) => {
                 if decision.receipt.rejection() == v1::RejectionReason::StaleMemory {
                     self.sessions
-                        .note_stale(&pending.caller, pending.session_id(), &pending.event)
+                        .mark_stale(&pending.caller, pending.session_id(), &pending.event)
                         .await?;
                 }
                 Err(ApiError::rejected(decision.index, &decision.receipt))
@@ -437,7 +437,7 @@ impl VerdictResolver {
 
         let mut answer = messages::allowed(&pending.id, permit.decided());
         let maps = self.policy.maps.active();
-        let grant = Grant::of(&pending.event, permit.decided(), &maps).transpose();
+        let grant = Grant::new(&pending.event, permit.decided(), &maps).transpose();
         answer.token_error = grant.as_ref().err().cloned();
         let grant = grant.ok().flatten();
 
@@ -550,7 +550,7 @@ impl VerdictResolver {
         // The stored request has no arguments: they belong in the memory, which erasures reach.
         if let Some(call) = &pending.call {
             let mut update = self.sessions.update(&pending.caller);
-            let item = MemoryItem::of_call(&pending.key, call);
+            let item = MemoryItem::for_call(&pending.key, call);
             self.sessions
                 .remember(&mut update, &call.session, &call.scope, item)?;
             update.commit().await?;

@@ -13,7 +13,7 @@ pub(crate) struct RelayPaths {
 }
 
 impl RelayPaths {
-    pub(super) fn of(config: &Config) -> Self {
+    pub(super) fn from_config(config: &Config) -> Self {
         let tokens = config
             .callers
             .iter()

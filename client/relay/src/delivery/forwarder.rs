@@ -173,9 +173,9 @@ impl Forwarder {
             self.progress.set_fault(Some(fault.clone()));
             match fault.cause {
                 FaultCause::StaleDirectory => return fault,
-                FaultCause::LedgerUnreachable => self.progress.note_unreachable(),
+                FaultCause::LedgerUnreachable => self.progress.mark_unreachable(),
                 FaultCause::QuotaExceeded | FaultCause::LedgerRefuses => {
-                    self.progress.note_reachable()
+                    self.progress.mark_reachable()
                 }
                 FaultCause::DiskFull | FaultCause::DiskError | FaultCause::QueueFull => {}
             }
@@ -291,7 +291,7 @@ impl Forwarder {
             .await
             .map_err(DeliveryFailure::from_append_error)?;
 
-        self.progress.note_reachable();
+        self.progress.mark_reachable();
         self.progress.set_fault(None);
         self.finish(&appended).await;
         Ok(())
@@ -335,11 +335,11 @@ impl Forwarder {
         if let Some(receipt) = receipts.find(|receipt| {
             !receipt.events.is_empty() && receipt.events.len() == self.in_flight.len()
         }) {
-            self.progress.note_rejected(&self.in_flight, receipt);
+            self.progress.record_rejected(&self.in_flight, receipt);
         }
 
         if let Some(last_index) = read.last_index {
-            self.progress.note_entry(last_index);
+            self.progress.record_entry(last_index);
             // The collector has done this with the receipt, unless that was in an earlier process.
             for ((_, event), index) in self.in_flight.iter().rev().zip((0..=last_index).rev()) {
                 self.content.claim(&event.event, index);
@@ -351,7 +351,7 @@ impl Forwarder {
             self.records
                 .write_best_effort(vec![WriteOp::Settled(read.position)])
                 .await;
-            self.progress.note_settled(read.position);
+            self.progress.mark_settled(read.position);
             self.settled.send_replace(read.position);
         }
     }
@@ -380,8 +380,8 @@ impl Forwarder {
             async move { link.ingest_api().get_collector_head(request).await }
         };
         let head = self.client.call(call).await?;
-        self.progress.note_reachable();
-        self.content.queue.note_quota(&head);
+        self.progress.mark_reachable();
+        self.content.queue.set_quota(&head);
 
         // Nodes of the first release do not send it.
         let Some(registration) = head.registration else {

@@ -70,7 +70,7 @@ impl DeliveryProgress {
 
     /// Notes events that are on disk, so that authorization requests of their sessions are ordered
     /// after them.
-    pub(crate) fn note_queued<'a>(
+    pub(crate) fn mark_queued<'a>(
         &self,
         events: impl IntoIterator<Item = &'a v1::Event>,
         newest: u64,
@@ -85,7 +85,7 @@ impl DeliveryProgress {
     }
 
     /// Forgets the sessions whose events are all delivered.
-    pub(crate) fn note_settled(&self, position: u64) {
+    pub(crate) fn mark_settled(&self, position: u64) {
         self.state
             .lock()
             .sessions
@@ -114,7 +114,7 @@ impl DeliveryProgress {
     }
 
     /// Takes note of an entry that the ledger has.
-    pub(crate) fn note_entry(&self, index: u64) {
+    pub(crate) fn record_entry(&self, index: u64) {
         self.log_size.fetch_max(index + 1, Ordering::Relaxed);
     }
 
@@ -133,7 +133,7 @@ impl DeliveryProgress {
     }
 
     /// Takes note of what the ledger rejected of a batch.
-    pub(crate) fn note_rejected(
+    pub(crate) fn record_rejected(
         &self,
         events: &[(u64, QueuedEvent)],
         receipt: &v1::AppendResponse,
@@ -178,18 +178,18 @@ impl DeliveryProgress {
             .map(|since| since.elapsed())
     }
 
-    pub(crate) fn note_reachable(&self) {
+    pub(crate) fn mark_reachable(&self) {
         self.state.lock().unreachable_since = None;
     }
 
-    pub(crate) fn note_unreachable(&self) {
+    pub(crate) fn mark_unreachable(&self) {
         self.state
             .lock()
             .unreachable_since
             .get_or_insert_with(Instant::now);
     }
 
-    pub(crate) fn note_other_keys(&self) {
+    pub(crate) fn mark_other_keys(&self) {
         self.state.lock().other_keys_at = Some(Instant::now());
     }
 

@@ -42,7 +42,7 @@ pub(crate) struct ClaimsTables {
 
 impl ClaimsTable {
     /// Returns `None` for a table without `claims`.
-    pub(super) fn of(template: &Caller) -> Result<Option<Self>> {
+    pub(super) fn from_template(template: &Caller) -> Result<Option<Self>> {
         let config = &template.config;
         if config.claims.is_none() {
             return Ok(None);

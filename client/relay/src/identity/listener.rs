@@ -32,13 +32,14 @@ impl ListenerCertificate {
 
     /// Returns the time until the certificate in use expires; zero if that cannot be read.
     pub(crate) fn left(&self) -> Duration {
-        OwnCertificate::of(&self.current().leaf).map_or(Duration::ZERO, |leaf| leaf.left())
+        OwnCertificate::from_certificate(&self.current().leaf)
+            .map_or(Duration::ZERO, |leaf| leaf.left())
     }
 
     /// Says why callers refuse the certificate in use, if they do.
     pub(crate) fn problem(&self) -> Option<String> {
         let now_s = clock::since_epoch().as_secs();
-        let problem = match OwnCertificate::of(&self.current().leaf) {
+        let problem = match OwnCertificate::from_certificate(&self.current().leaf) {
             None => "cannot be parsed",
             Some(leaf) if leaf.left().is_zero() => "has expired",
             Some(leaf) if now_s < leaf.not_before_unix_s => "is not valid yet",

@@ -217,7 +217,7 @@ impl Credentials {
             Some(unchanged) => unchanged.clone(),
             None => {
                 let caller = Caller::new(config.clone());
-                let claims = ClaimsTable::of(&caller)?.map(Arc::new);
+                let claims = ClaimsTable::from_template(&caller)?.map(Arc::new);
                 CallerEntry {
                     caller,
                     keys,

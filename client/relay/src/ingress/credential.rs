@@ -36,7 +36,7 @@ pub(super) async fn exchange(
 
         let CredentialRequest { audience } = read(&body)?;
         let (shell, proposer) = (&tenant.shell_tokens, tenant.authorizer.proposer());
-        Box::pin(shell.exchange((ticket, &audience), proposer)).await
+        Box::pin(shell.exchange(ticket, &audience, proposer)).await
     };
 
     match exchanging.await {

@@ -149,7 +149,7 @@ async fn answer(
         }
     };
 
-    let editor = Editor::of(agent, &body.json);
+    let editor = Editor::detect(agent, &body.json);
     let map = editor.map_or(agent.name(), Editor::name);
     let authenticate = async || {
         let (caller, tenant) = relay.caller_with(authorization, origin).await?;
@@ -192,7 +192,7 @@ async fn answer(
                     ));
                 }
 
-                let self_test = SelfTest::of(&call, Agent::from(agent).shell_tool())?;
+                let self_test = SelfTest::detect(&call, Agent::from(agent).shell_tool())?;
                 remember_session(agent, &call, &caller, &tenant).await?;
                 if let Some(scheduled) = agent.scheduled_prompt(&call) {
                     prompt::remember_schedule(scheduled, &caller, &tenant).await?;

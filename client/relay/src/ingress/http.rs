@@ -151,7 +151,7 @@ async fn report(
 
         let body = ReportBody::read(body).await?;
         let mut outcome: OutcomeReport = read(&body.json)?;
-        outcome.note_cuts(&body, "result");
+        outcome.record_cuts(&body, "result");
 
         let stored = tenant
             .outcomes

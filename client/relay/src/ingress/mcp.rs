@@ -58,7 +58,7 @@ async fn identity(
     match relay.caller(&headers, origin).await {
         Ok((caller, tenant)) => response(
             StatusCode::OK,
-            &ledger::CallerIdentity::of(&tenant, &caller),
+            &ledger::CallerIdentity::new(&tenant, &caller),
         ),
         Err(problem) => problem.into_http_response(),
     }

@@ -70,7 +70,7 @@ struct Actor {
 
 impl Grant {
     /// Returns the token of an allowed intent or why it gets none, if it has requested one.
-    pub(crate) fn of(
+    pub(crate) fn new(
         event: &v1::Event,
         decided: &ProposalDecision,
         maps: &ActiveMaps,
@@ -94,7 +94,7 @@ impl Grant {
     ) -> Result<Box<Self>, String> {
         let request = event.token_request.clone().unwrap_or_default();
         let grant = decided.receipt.token.clone().unwrap_or_default();
-        let claims = Claims::of(event, &request, &grant).filter(|_| grant.is_granted());
+        let claims = Claims::new(event, &request, &grant).filter(|_| grant.is_granted());
         let claims = claims.ok_or(grant.refusal().in_words())?;
 
         // Only the maps under which the ledger decided may shape the token.
@@ -117,7 +117,7 @@ impl Grant {
     }
 
     pub(super) fn recipient(&self) -> TokenRecipient {
-        TokenRecipient::of_server(&self.claims.proofline_server)
+        TokenRecipient::for_server(&self.claims.proofline_server)
     }
 
     pub(super) fn has_expired(&self) -> bool {
@@ -130,7 +130,7 @@ impl Grant {
 }
 
 impl Claims {
-    fn of(event: &v1::Event, request: &v1::TokenRequest, grant: &v1::TokenGrant) -> Option<Self> {
+    fn new(event: &v1::Event, request: &v1::TokenRequest, grant: &v1::TokenGrant) -> Option<Self> {
         let Some(Body::ActionIntent(intent)) = &event.body else {
             return None;
         };

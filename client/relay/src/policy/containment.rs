@@ -141,7 +141,7 @@ impl ContainmentCache {
                 next = answer.next_index;
                 match &answer.containment {
                     Some(change) => {
-                        progress.note_entry(answer.index);
+                        progress.record_entry(answer.index);
                         self.state.lock().change(change);
                         self.wanted.notify_one();
                     }

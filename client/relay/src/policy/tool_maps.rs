@@ -96,7 +96,7 @@ impl ToolMaps {
     pub(crate) fn open(config: &TenantConfig, store: &Arc<RelayStore>) -> Result<Arc<Self>> {
         let selection = Selection::read(
             &config.tools,
-            MapScope::of(config),
+            MapScope::from_config(config),
             config.relay_paths.clone(),
         )?;
         let active = selection.select(&LoggedMaps::cached(store)?)?;
@@ -222,7 +222,7 @@ impl ToolMaps {
         };
 
         let adopted = self
-            .adopt(config, client, response, (has_maps, known_index))
+            .adopt(config, client, response, has_maps, known_index)
             .await;
         *self.adoption_error.lock() = adopted.as_ref().err().map(|error| format!("{error:#}"));
         adopted?;
@@ -244,7 +244,8 @@ impl ToolMaps {
         config: &TenantConfig,
         client: &Client,
         response: v1::GetRulesResponse,
-        (has_maps, known_index): (bool, u64),
+        has_maps: bool,
+        known_index: u64,
     ) -> Result<()> {
         let active = self.active();
 
@@ -330,7 +331,7 @@ impl LoggedMaps {
 fn read_map(given: &str) -> Result<MapChoice> {
     let of_file = || {
         let text = read_text(given).with_context(|| given.to_owned())?;
-        MapChoice::of_file(Path::new(given), &text)
+        MapChoice::from_file(Path::new(given), &text)
             .with_context(|| format!("{given} is not a tool map"))
     };
     MapChoice::named(given).map_or_else(of_file, Ok)

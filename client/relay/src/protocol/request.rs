@@ -106,7 +106,7 @@ pub(crate) enum TokenRecipient {
 
 impl TokenRecipient {
     /// Returns who may get the token of a tool. `server` is empty for an agent's own.
-    pub(crate) fn of_server(server: &str) -> Self {
+    pub(crate) fn for_server(server: &str) -> Self {
         if server.is_empty() {
             Self::Caller
         } else {
@@ -188,7 +188,7 @@ pub(crate) struct OutcomeReport {
 }
 
 impl OutcomeReport {
-    pub(crate) fn of_status(status: ReportedStatus, error_type: String) -> Self {
+    pub(crate) fn from_status(status: ReportedStatus, error_type: String) -> Self {
         Self {
             status,
             error_type,
@@ -240,7 +240,7 @@ impl OutcomeReport {
     /// Takes note of what was cut from the body, in which `result` is the member with the tool's
     /// result. The result becomes its mark, and `error_type` carries that too: resources that the
     /// tool map would have found in it are missing.
-    pub(crate) fn note_cuts(&mut self, body: &ReportBody, result: &str) {
+    pub(crate) fn record_cuts(&mut self, body: &ReportBody, result: &str) {
         self.bytes_in = self.bytes_in.max(body.cut_bytes(result).unwrap_or(0));
         self.is_cut = body.has_cut(result) || body.has_cut("error_type");
         if body.has_cut(result)

@@ -18,12 +18,12 @@ use crate::{
 /// Reads a report in either form.
 pub(crate) fn read_report(json: Value) -> Result<EventReport, ApiError> {
     if json.get("session").is_some_and(Value::is_object) {
-        return of_event(&json).map_err(|error| ApiError::invalid("events", error.to_string()));
+        return parse_event(&json).map_err(|error| ApiError::invalid("events", error.to_string()));
     }
     serde_json::from_value(json).map_err(|error| invalid_json(&error))
 }
 
-fn of_event(json: &Value) -> anyhow::Result<EventReport> {
+fn parse_event(json: &Value) -> anyhow::Result<EventReport> {
     let mut event: v1::Event = proofline_forms::from_json("Event", json)?;
     let body = proofline_forms::to_json(
         "Event",

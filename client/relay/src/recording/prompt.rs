@@ -86,7 +86,7 @@ fn prompt_report(request: &AuthorizationRequest, prompt: &str) -> EventReport {
         subject: request.subject.clone(),
         purpose: request.purpose.clone(),
         credential: request.credential.clone(),
-        ..EventReport::of_prompt(
+        ..EventReport::for_prompt(
             request.session.clone(),
             request.parent_session.clone(),
             prompt.to_owned(),

@@ -79,14 +79,14 @@ impl EventQueue {
             .chain(more);
         self.store.write(writes.collect()).await?;
 
-        self.note_queued(events);
+        self.mark_queued(events);
         Ok(())
     }
 
     /// Takes note of events that another writer has put into the store.
-    pub(crate) fn note_queued(&self, events: &[v1::Event]) {
+    pub(crate) fn mark_queued(&self, events: &[v1::Event]) {
         self.progress
-            .note_queued(events, *self.store.newest().borrow());
+            .mark_queued(events, *self.store.newest().borrow());
         self.policy.observe(events);
     }
 

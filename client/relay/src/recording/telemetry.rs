@@ -253,12 +253,13 @@ impl TelemetryReceiver {
         let from = from.map_err(|error| ApiError::invalid("body", error.to_string()))?;
 
         self.counts.metrics.fetch_add(1, Ordering::Relaxed);
-        self.note(caller, from, TelemetryInput::Heartbeat).await;
+        self.record_input(caller, from, TelemetryInput::Heartbeat)
+            .await;
         Ok(())
     }
 
     /// Notes an authorization request from a hook or a proxy, which thereby covers the session.
-    pub(crate) async fn note_authorization(
+    pub(crate) async fn record_authorization(
         &self,
         caller: &Caller,
         via: &'static str,
@@ -266,10 +267,15 @@ impl TelemetryReceiver {
     ) {
         let from = BTreeSet::from([session_monitor::gate_instance(via)]);
         let input = TelemetryInput::AuthorizationRequest(Box::new(event));
-        self.note(caller, from, input).await;
+        self.record_input(caller, from, input).await;
     }
 
-    async fn note(&self, caller: &Caller, from: BTreeSet<ExporterId>, input: TelemetryInput) {
+    async fn record_input(
+        &self,
+        caller: &Caller,
+        from: BTreeSet<ExporterId>,
+        input: TelemetryInput,
+    ) {
         let arrival = Arrival {
             caller: caller.name().to_owned(),
             at_s: now_s(),
@@ -294,7 +300,8 @@ impl TelemetryReceiver {
             .read()
             .map_err(|error| ApiError::invalid("body", error.to_string()))?;
         if spans.is_empty() {
-            self.note(caller, from, TelemetryInput::Heartbeat).await;
+            self.record_input(caller, from, TelemetryInput::Heartbeat)
+                .await;
             return Ok(refused);
         }
 
@@ -318,7 +325,7 @@ impl TelemetryReceiver {
             ..document
         };
         let input = TelemetryInput::Spans(number, without_body.into(), spans);
-        self.note(caller, from, input).await;
+        self.record_input(caller, from, input).await;
         Ok(refused)
     }
 }
@@ -382,14 +389,14 @@ impl TelemetryRecorder {
         let monitor = self.monitors.entry(caller).or_default();
         let is_heartbeat = matches!(input, TelemetryInput::Heartbeat);
         for process in &from {
-            monitor.note_message(*process, at_s, is_heartbeat);
+            monitor.record_message(*process, at_s, is_heartbeat);
         }
 
         let (number, document, spans) = match input {
             TelemetryInput::Spans(number, document, spans) => (number, *document, spans),
             TelemetryInput::AuthorizationRequest(event) => {
                 for process in &from {
-                    monitor.note_event(&event, *process, at_s);
+                    monitor.record_event(&event, *process, at_s);
                 }
                 return;
             }
@@ -464,7 +471,7 @@ impl TelemetryRecorder {
                 reconcile(&self.storage, caller, &mut taken, &self.active)
             });
             for mapped in &taken.events {
-                monitor.note_event(&mapped.event, mapped.instance, now);
+                monitor.record_event(&mapped.event, mapped.instance, now);
             }
 
             let is_refused =

@@ -38,7 +38,7 @@ pub fn check(config: &Config) -> Result<Vec<String>> {
         notes.extend(content_note(tenant));
         notes.extend(certificate_note(tenant)?);
 
-        let keys = TenantKeys::of_profile(&tenant.profile)
+        let keys = TenantKeys::from_profile(&tenant.profile)
             .with_own_directory(&tenant_path(&config.data_dir, &tenant.id));
         match keys.report(&tenant.id) {
             Ok(report) => notes.extend([

@@ -233,7 +233,7 @@ impl CallerRecords<'_> {
     }
 
     /// Returns the write which says that it is known how a call ended.
-    pub(crate) fn note_outcome(self, root: &str, id: &str) -> WriteOp {
+    pub(crate) fn mark_ended(self, root: &str, id: &str) -> WriteOp {
         put(
             self.key("call-outcome", &[root, id]),
             Vec::new(),
@@ -269,7 +269,7 @@ impl CallerRecords<'_> {
             hooked.encode_to_vec(),
             CONVERSATION_KEPT_S,
         );
-        let sighting = self.note_sighting(SightingKind::Hook, &hooked.session);
+        let sighting = self.record_sighting(SightingKind::Hook, &hooked.session);
         self.store.write_best_effort(vec![session, sighting]).await;
     }
 
@@ -277,7 +277,7 @@ impl CallerRecords<'_> {
         self.read(&self.key("conversation", &[conversation]))
     }
 
-    pub(crate) fn note_sighting(self, kind: SightingKind, session: &str) -> WriteOp {
+    pub(crate) fn record_sighting(self, kind: SightingKind, session: &str) -> WriteOp {
         let key = self.key(kind.name(), &[]);
         let sighting = Sighting {
             session: session.to_owned(),

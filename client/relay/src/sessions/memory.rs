@@ -52,7 +52,7 @@ pub(crate) enum MemoryItem {
 
 impl MemoryItem {
     /// Returns `None` for a call that is too large to be remembered.
-    pub(crate) fn of_call(request_key: &str, call: &ToolCall) -> Option<Self> {
+    pub(crate) fn for_call(request_key: &str, call: &ToolCall) -> Option<Self> {
         (call.argument_bytes <= TEXT_BYTES_MAX)
             .then(|| Self::Call(request_key.to_owned(), Box::new(call.clone())))
     }

@@ -84,7 +84,7 @@ impl SessionLocks {
 }
 
 impl EventReport {
-    pub(crate) fn of_prompt(session: String, parent_session: String, prompt: String) -> Self {
+    pub(crate) fn for_prompt(session: String, parent_session: String, prompt: String) -> Self {
         let body = Map::from_iter([("intent_declared".to_owned(), Map::new().into())]);
         Self {
             session,

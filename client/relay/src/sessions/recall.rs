@@ -65,9 +65,9 @@ impl Sessions {
 
         let may_ask = self.breaker.admits(self.progress.unreachable_for());
         let deadline = may_ask.then_some(deadline);
-        let is_checked = self.check(caller, (session, parent), deadline).await?;
+        let is_checked = self.check(caller, session, parent, deadline).await?;
         if !is_checked {
-            self.progress.note_unreachable();
+            self.progress.mark_unreachable();
         }
         Ok(is_checked)
     }
@@ -81,11 +81,11 @@ impl Sessions {
     ) -> Result<bool, Fault> {
         let is_reachable = may_ask && self.progress.unreachable_for().is_none();
         let deadline = is_reachable.then(|| Instant::now() + EVENT_TIMEOUT);
-        self.check(caller, (session, parent), deadline).await
+        self.check(caller, session, parent, deadline).await
     }
 
     /// Notes that another memory has served a session's tree, so that its next request asks again.
-    pub(crate) async fn note_stale(
+    pub(crate) async fn mark_stale(
         &self,
         caller: &str,
         session: &str,
@@ -204,7 +204,8 @@ impl Sessions {
     async fn check(
         &self,
         caller: &Caller,
-        (session, parent): (&str, &str),
+        session: &str,
+        parent: &str,
         deadline: Option<Instant>,
     ) -> Result<bool, Fault> {
         let own = self.tree(caller.name(), session)?.own;
@@ -215,7 +216,7 @@ impl Sessions {
         let is_of_earlier_release = own.memory_id.is_none() && own.first.is_some();
         let bindings = match deadline {
             _ if is_of_earlier_release => Some(Vec::new()),
-            Some(deadline) => self.bindings(caller, (session, parent), deadline).await?,
+            Some(deadline) => self.bindings(caller, session, parent, deadline).await?,
             None => None,
         };
 
@@ -246,7 +247,8 @@ impl Sessions {
     async fn bindings(
         &self,
         caller: &Caller,
-        (session, parent): (&str, &str),
+        session: &str,
+        parent: &str,
         deadline: Instant,
     ) -> Result<Option<Vec<(String, v1::GetSessionBindingResponse)>>, Fault> {
         let client = &self.registration.client;
@@ -265,7 +267,7 @@ impl Sessions {
             else {
                 return Ok(None);
             };
-            self.progress.note_reachable();
+            self.progress.mark_reachable();
 
             let next = if found.is_empty() && !parent.is_empty() {
                 parent.to_owned()

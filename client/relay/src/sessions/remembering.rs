@@ -139,7 +139,7 @@ impl Sessions {
                 TextSource::default(),
             )
         });
-        let items = written.into_iter().chain(MemoryItem::of_call(key, call));
+        let items = written.into_iter().chain(MemoryItem::for_call(key, call));
         self.remember(&mut update, &call.session, &call.scope, items)?;
 
         let state = TreeState {
@@ -374,7 +374,8 @@ pub(crate) fn hints_write(
         return None;
     };
 
-    let record = serde_json::to_vec(&ToolHints::of_definition(report.definition.as_ref()?)).ok()?;
+    let record =
+        serde_json::to_vec(&ToolHints::from_definition(report.definition.as_ref()?)).ok()?;
     Some(WriteOp::PutIdempotencyRecord {
         key: hints_key(caller, &tool.server_id, &tool.name),
         record,

@@ -31,7 +31,7 @@ enum Project {
 
 impl Sessions {
     /// Notes the directory of a prompt, which may be the session's project.
-    pub(crate) async fn note_directory(
+    pub(crate) async fn record_directory(
         &self,
         caller: &Caller,
         (session, parent): (&str, &str),
@@ -185,7 +185,7 @@ impl Sessions {
 
 /// Returns the workspace in which a call that telemetry reports was judged, if its session has
 /// named a directory.
-pub(crate) fn of_reported_call(
+pub(crate) fn reported_call_workspace(
     store: &RelayStore,
     caller: &str,
     session: &str,

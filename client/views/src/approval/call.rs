@@ -116,7 +116,7 @@ impl PendingCall {
             Ok(PayloadRead::NotHeld(Reason::PayloadExpired)) => {
                 "nobody can see what this call does: its arguments have expired".to_owned()
             }
-            Ok(PayloadRead::NotHeld(_)) => match DroppedPayload::of(commitment) {
+            Ok(PayloadRead::NotHeld(_)) => match DroppedPayload::from_commitment(commitment) {
                 Some(dropped) => format!("{NOT_KEPT}: {}", describe::dropped(dropped)),
                 None => NOT_KEPT.to_owned(),
             },

@@ -61,10 +61,10 @@ impl ApprovalScope {
         let intent = intent.context(
             "this call can only be approved by itself: its outline does not say enough about it",
         )?;
-        Ok(Self::of_choice(request, intent, tool, until_unix_ns))
+        Ok(Self::from_choice(request, intent, tool, until_unix_ns))
     }
 
-    fn of_choice(
+    fn from_choice(
         request: &v1::Approval,
         intent: &v1::ActionIntent,
         tool: &str,
@@ -92,7 +92,7 @@ impl ApprovalScope {
         connection: &Connection,
     ) -> Result<Option<Self>> {
         if let (Some(intent), until @ 1..) = (&request.intent, request.scope_until_unix_ns) {
-            return Ok(Some(Self::of_choice(request, intent, tool, until)));
+            return Ok(Some(Self::from_choice(request, intent, tool, until)));
         }
         if request
             .intent
@@ -105,10 +105,10 @@ impl ApprovalScope {
         let active = rules::activated(None, connection).await?.value;
         Ok(active
             .parse()?
-            .and_then(|set| Self::of(request, tool, &set, active.apply_version)))
+            .and_then(|set| Self::widest(request, tool, &set, active.apply_version)))
     }
 
-    fn of(request: &v1::Approval, tool: &str, set: &RuleSet, version: u32) -> Option<Self> {
+    fn widest(request: &v1::Approval, tool: &str, set: &RuleSet, version: u32) -> Option<Self> {
         let intent = request.intent.as_ref()?;
 
         let has_scopes = Feature::ApprovalScopes.is_in(version) && set.reads("approval_covers");
@@ -203,7 +203,7 @@ mod tests {
             when { if context has approval_covers then !context.approval_covers else context.first_seen_resource };"#,
         ).unwrap();
         let [before, after] =
-            [2, 3].map(|version| ApprovalScope::of(&request, "Bash", &set, version).unwrap());
+            [2, 3].map(|version| ApprovalScope::widest(&request, "Bash", &set, version).unwrap());
         assert_eq!(
             [&before.resources, &after.resources],
             [&["push"], &["push"]]

@@ -168,7 +168,7 @@ impl CallVerdict {
         matches!(self, Self::Deny | Self::RequireApproval | Self::StepUp)
     }
 
-    pub fn of(report: &Report) -> Self {
+    pub fn from_report(report: &Report) -> Self {
         match report.verdict() {
             _ if report.is_unasked => Self::Unasked,
             Verdict::Unspecified => Self::Unasked,
@@ -208,15 +208,15 @@ impl CallOutcome {
     }
 
     /// Also returns the entry that shows it.
-    pub fn of(call: &Call) -> (Self, Option<u64>) {
+    pub fn from_call(call: &Call) -> (Self, Option<u64>) {
         match (call.run_despite_block(), call.outcome()) {
             (Some(end), _) => (Self::RanDespiteBlock, Some(end.index)),
-            (None, Some(end)) => (Self::of_status(end.status()), Some(end.index)),
+            (None, Some(end)) => (Self::from_status(end.status()), Some(end.index)),
             (None, None) => (Self::None, None),
         }
     }
 
-    fn of_status(status: OutcomeStatus) -> Self {
+    fn from_status(status: OutcomeStatus) -> Self {
         match status {
             OutcomeStatus::Succeeded => Self::Succeeded,
             OutcomeStatus::Failed => Self::Failed,
@@ -230,7 +230,7 @@ impl CallOutcome {
 
 impl CallRow {
     /// Returns a call as its first report alone shows it; `None` for any other entry.
-    pub fn of(entry: &LogEntry) -> Option<Self> {
+    pub fn from_entry(entry: &LogEntry) -> Option<Self> {
         let call = Calls::from_iter([entry]).whole().pop()?;
         Some(Self::head(entry)?.with(call))
     }
@@ -249,7 +249,6 @@ impl CallRow {
     }
 
     /// Adds what the whole call says to a [`Self::head`].
-    #[must_use]
     pub fn with(mut self, call: Call) -> Self {
         for report in &call.reports {
             let is_retry = report.same_call_as.is_none()
@@ -262,7 +261,7 @@ impl CallRow {
                     .label()
                     .to_ascii_lowercase()
                     .replace('_', "-"),
-                verdict: CallVerdict::of(report),
+                verdict: CallVerdict::from_report(report),
                 deciding_rules: report.deciding_rules.clone(),
                 rule_set: hex::encode(&report.rule_set),
                 retried_unix_ns: is_retry.then_some(report.committed_unix_ns),
@@ -274,14 +273,14 @@ impl CallRow {
             self.deciding_rules = first.deciding_rules.clone();
         }
         if let Some(strictest) = call.strictest() {
-            self.strictest_verdict = CallVerdict::of(strictest);
+            self.strictest_verdict = CallVerdict::from_report(strictest);
             self.strictest_index = strictest.index.into();
         }
         self.approval = call.approval(now_ns()).map(CallApproval::from);
 
-        self.state = State::of_call(&call, now_ns());
+        self.state = State::from_call(&call, now_ns());
 
-        let (outcome, outcome_index) = CallOutcome::of(&call);
+        let (outcome, outcome_index) = CallOutcome::from_call(&call);
         (self.outcome, self.outcome_index) = (outcome, outcome_index.map(Decimal));
         self.resources = self.head.with_results(&call);
         if let Some(first) = call.first_reports().next() {

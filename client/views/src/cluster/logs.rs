@@ -140,7 +140,7 @@ async fn list_logs(link: Link) -> Result<tonic::Response<v1::ListLogsResponse>, 
 async fn list_logs_on_all_nodes(connection: &Connection) -> Vec<(String, v1::ListLogsResponse)> {
     let client = connection.with_short_timeout().client;
     let mut links: Vec<_> = (0..=client.newest_log())
-        .flat_map(|log| client.of_log(log).current_links().to_vec())
+        .flat_map(|log| client.for_log(log).current_links().to_vec())
         .collect();
     links.sort_by(|one, other| one.endpoint().cmp(other.endpoint()));
     links.dedup_by(|one, other| one.endpoint() == other.endpoint());

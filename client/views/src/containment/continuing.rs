@@ -27,7 +27,8 @@ pub async fn continuing_sessions(
     }
 
     let sessions = Vec::from_iter(ids.into_iter().map(|id| session(target, id)));
-    let states = ContainmentState::of(&sessions, &target.tenant_id, cause + 1, connection).await?;
+    let states =
+        ContainmentState::fetch(&sessions, &target.tenant_id, cause + 1, connection).await?;
     Ok(sessions
         .into_iter()
         .zip(states)

@@ -301,7 +301,7 @@ impl ContainmentEffect {
             self.undecided
                 .extend(find_earlier_calls(&mut entries, connection).await?);
             for entry in entries {
-                self.note_blocked(&LogEntry::parse(&entry.entry)?);
+                self.add_blocked(&LogEntry::parse(&entry.entry)?);
                 each(self.add(entry)?);
             }
 
@@ -412,7 +412,7 @@ impl ContainmentEffect {
         self.blocked_attempts.len()
     }
 
-    fn note_blocked(&mut self, entry: &LogEntry) {
+    fn add_blocked(&mut self, entry: &LogEntry) {
         let is_blocked = call::intent(entry).is_some() && call::was_blocked(entry);
         self.blocked_attempts
             .extend(is_blocked.then(|| call::first_report(entry)));

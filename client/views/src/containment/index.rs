@@ -52,7 +52,7 @@ impl ContainmentIndex {
     }
 
     /// Fetches the containments in force, and the states of some sessions without their summaries.
-    pub async fn of_sessions(
+    pub async fn for_sessions(
         tenant: &str,
         ids: Vec<String>,
         connection: &Connection,
@@ -71,7 +71,7 @@ impl ContainmentIndex {
             .iter()
             .map(|id| index.target(TargetKind::Session, id))
             .collect();
-        let states = ContainmentState::of(&subjects, tenant, 0, connection).await?;
+        let states = ContainmentState::fetch(&subjects, tenant, 0, connection).await?;
         index.set_states(&subjects, states);
         Ok(connection.reported(index))
     }
@@ -105,7 +105,7 @@ impl ContainmentIndex {
             }
         }
 
-        let states = ContainmentState::of(subjects, &self.tenant, 0, connection).await?;
+        let states = ContainmentState::fetch(subjects, &self.tenant, 0, connection).await?;
         self.set_states(subjects, states);
         Ok(connection.reported(self))
     }

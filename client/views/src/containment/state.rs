@@ -20,7 +20,7 @@ pub enum ContainmentState {
 
 impl ContainmentState {
     /// Fetches the state of each subject from a node that has applied at least `min_size` entries.
-    pub async fn of(
+    pub async fn fetch(
         subjects: &[v1::Target],
         tenant: &str,
         min_size: u64,

@@ -61,7 +61,7 @@ impl Attempts {
         let targets = |is_stopped: bool| {
             calls
                 .iter()
-                .filter(move |it| (Reach::of(it) == Reach::Blocked) == is_stopped)
+                .filter(move |it| (Reach::from_call(it) == Reach::Blocked) == is_stopped)
                 .flat_map(|it| &it.reports)
                 .flat_map(|it| self.asked.get(&it.index).into_iter().flatten())
         };

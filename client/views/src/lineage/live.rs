@@ -173,7 +173,7 @@ impl LiveLineage {
         );
 
         for found in &page.found {
-            self.insert(&found.entry, &EntryKeys::of(&found.entry));
+            self.insert(&found.entry, &EntryKeys::from_entry(&found.entry));
         }
 
         let read = page.nodes.iter().filter(|node| {
@@ -207,7 +207,7 @@ impl LiveLineage {
             .iter()
             .filter(|entry| entry.index.0 >= from && window.contains(&entry.committed_unix_ns))
         {
-            let keys = EntryKeys::of(entry);
+            let keys = EntryKeys::from_entry(entry);
             let leads_here = |key: &EntryKey| {
                 key.dimension == Dimension::Session
                     || (goes_down && key.dimension == Dimension::ParentSession)
@@ -340,7 +340,7 @@ impl LiveLineage {
     pub fn states(&self, is_wanted: impl Fn(&str) -> bool) -> StateCounts {
         let now_ns = now_ns();
         let calls = self.calls().iter().filter(|it| is_wanted(&it.session));
-        calls.map(|it| State::of_call(it, now_ns)).collect()
+        calls.map(|it| State::from_call(it, now_ns)).collect()
     }
 
     /// Returns how each key was used, by its kind.
@@ -402,7 +402,7 @@ impl LiveLineage {
 
     /// Returns whether an entry is a later report, an end or an answer of a call that the result has.
     fn continues_known_call(&self, entry: &LogEntry) -> bool {
-        Part::of(entry)
+        Part::from_entry(entry)
             .is_some_and(|(session, part)| self.quantities.calls().has_report_for(&session, &part))
     }
 

@@ -55,7 +55,7 @@ impl From<Period> for Window {
 
 impl Window {
     /// The window as the period of a tenant's record.
-    pub fn of_tenant(&self, tenant: &str) -> v1::TenantQuery {
+    pub fn tenant_query(&self, tenant: &str) -> v1::TenantQuery {
         let query = self.entries_of(Vec::new());
         v1::TenantQuery {
             tenant_id: tenant.to_owned(),

@@ -66,7 +66,7 @@ impl SessionSpans {
 
         let end = result.question.to.0;
         for log in logs::log_of(first.first_index)..=logs::log_of(end.saturating_sub(1)) {
-            let sent = connection.client.of_log(log).send(&request).await;
+            let sent = connection.client.for_log(log).send(&request).await;
             let listed = match sent.map_err(anyhow::Error::from) {
                 // The result says that it lacks this log.
                 Err(error) if unserved_log(&error).is_some() => continue,

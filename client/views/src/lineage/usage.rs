@@ -44,8 +44,8 @@ pub(super) fn count<'a>(entries: impl Iterator<Item = &'a LogEntry>, calls: &Who
         };
 
         // Any other event reports what has happened, so its verdict stopped nothing.
-        let is_blocked = call.map_or(is_refused, |it| Reach::of(it) == Reach::Blocked);
-        for key in EntryKeys::of(entry).carried {
+        let is_blocked = call.map_or(is_refused, |it| Reach::from_call(it) == Reach::Blocked);
+        for key in EntryKeys::from_entry(entry).carried {
             let used = usage
                 .entry(key.dimension)
                 .or_default()

@@ -61,13 +61,13 @@ struct UnprovenClaim {
 }
 
 impl Verification {
-    pub fn of(reports: &FileReports) -> serde_json::Result<Self> {
+    pub fn from_reports(reports: &FileReports) -> serde_json::Result<Self> {
         serde_json::from_value(reports.to_json())
     }
 }
 
 impl FileVerification {
-    pub fn of(report: &FileReport) -> serde_json::Result<Self> {
+    pub fn from_report(report: &FileReport) -> serde_json::Result<Self> {
         serde_json::from_value(report.to_json())
     }
 }

@@ -71,7 +71,7 @@ impl WaitingErasures {
                 .client
                 .entry(EntryIndex(index))
                 .await?;
-            let tenant = EntryKinds::of(&LogEntry::parse(&exact)?, &exact).tenant;
+            let tenant = EntryKinds::from_entry(&LogEntry::parse(&exact)?, &exact).tenant;
             tenant.filter(|it| it != "*").context(
                 "the hold was not one tenant's, so run `proofline payload hold list` for each",
             )

@@ -72,7 +72,7 @@ pub async fn authority(
     let starts: BTreeSet<_> = summary.summary.question.starts.iter().cloned().collect();
     let (of_children, own): (Vec<_>, Vec<_>) = entries
         .into_iter()
-        .partition(|entry| EntryKeys::of(entry).carried.is_disjoint(&starts));
+        .partition(|entry| EntryKeys::from_entry(entry).carried.is_disjoint(&starts));
     let children = of_children
         .iter()
         .map(call::session_id)
@@ -186,8 +186,8 @@ pub async fn access(
     // As in a pack, a blocked call that ran counts in the period of its outcome.
     entries.retain(|entry| summary.summary.question.contains(entry.index));
     let entries = with_earlier_calls(entries, tenant, window, connection).await?;
-    let review = AccessReview::of(&entries, &purposes.grants, end_of(&summary, window));
-    let access = AgentAccess::of_entries(&entries, &purposes.grants);
+    let review = AccessReview::from_entries(&entries, &purposes.grants, end_of(&summary, window));
+    let access = AgentAccess::from_entries(&entries, &purposes.grants);
 
     let mut not_proven = vec![
         "the access that the purposes grant, which the node reported. The access that was used is \
@@ -236,7 +236,7 @@ pub async fn access(
 
 /// Returns the end of a review's window.
 fn end_of(summary: &QueryResult, window: &Window) -> Moment {
-    let to_unix_ns = window.of_tenant("").to_unix_ns;
+    let to_unix_ns = window.tenant_query("").to_unix_ns;
     Moment {
         index: summary.summary.question.to.0,
         unix_ns: if to_unix_ns == 0 {

@@ -50,12 +50,12 @@ impl Device {
         self.is_silent || !self.unguarded.is_empty() || !self.unknown.is_empty()
     }
 
-    fn of(entry: &LogEntry, now_ns: u64) -> Option<Self> {
+    fn from_entry(entry: &LogEntry, now_ns: u64) -> Option<Self> {
         let event = entry.event.as_ref()?;
         let Some(Body::Annotation(annotation)) = &event.body else {
             return None;
         };
-        let report = DeviceReport::of(annotation)?;
+        let report = DeviceReport::from_annotation(annotation)?;
 
         let with = |wanted| {
             let agents = report.agents.iter().filter(|(_, guard)| **guard == wanted);
@@ -111,7 +111,10 @@ pub async fn devices(
         }
         basis = Some(result.basis());
 
-        for device in entries.iter().filter_map(|entry| Device::of(entry, now_ns)) {
+        for device in entries
+            .iter()
+            .filter_map(|entry| Device::from_entry(entry, now_ns))
+        {
             let key = (
                 device.tenant_id.clone(),
                 device.person.clone(),

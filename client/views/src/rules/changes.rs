@@ -63,7 +63,7 @@ impl RuleChanges {
     }
 
     /// Compares a signed activation with what is in force now. The first signer's word is not needed.
-    pub async fn of_command(command: &Action, connection: &Connection) -> Result<Self> {
+    pub async fn from_command(command: &Action, connection: &Connection) -> Result<Self> {
         let active = activated(None, connection).await?.value;
         let mut own = active.own_exceptions();
 

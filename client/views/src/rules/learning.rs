@@ -124,7 +124,7 @@ impl LearnedLimits {
                 let limit = usual.map(|usual| usual.saturating_mul(FACTOR).max(measure.floor));
 
                 if let Some((limit, usual)) = limit.zip(usual) {
-                    rules.push_str(&scope.rule(measure, limit, (usual, peaks.len())));
+                    rules.push_str(&scope.rule(measure, limit, usual, peaks.len()));
                 }
                 limits.push(LearnedLimit {
                     tenant_id: scope.tenant.clone(),

@@ -87,12 +87,7 @@ impl LimitScope {
     }
 
     /// Writes the rule of a limit, given what nine in ten of some sessions stayed within.
-    pub(super) fn rule(
-        &self,
-        measure: Measure,
-        limit: u64,
-        (usual, sessions): (u64, usize),
-    ) -> String {
+    pub(super) fn rule(&self, measure: Measure, limit: u64, usual: u64, sessions: usize) -> String {
         let Measure {
             fact,
             unit,
@@ -148,7 +143,7 @@ struct SessionCounters<'a> {
 
 impl SessionPeaks {
     /// Counts entries in the order of the log. Returns the sessions that have a call, oldest first.
-    pub fn of_entries<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Vec<Self> {
+    pub fn from_entries<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Vec<Self> {
         let mut sessions = BTreeMap::new();
         for entry in entries {
             let Some((event, decision)) = entry.event.as_ref().zip(entry.decision.as_ref()) else {
@@ -170,7 +165,7 @@ impl SessionPeaks {
             counters.is_sub_agent |= !session.parent_session_id.is_empty()
                 || relations.is_some_and(|it| !it.spawned_by.is_empty());
 
-            let volume = EventVolume::of(event, decision);
+            let volume = EventVolume::new(event, decision);
             counters.resources.extend(volume.resources);
             counters.bytes_read = counters.bytes_read.saturating_add(volume.bytes_read);
             counters.turn_calls += u64::from(volume.is_call);

@@ -230,7 +230,7 @@ async fn recent_facts(connection: &Connection) -> BTreeMap<u64, Vec<u8>> {
     for node in connection
         .with_short_timeout()
         .client
-        .of_newest_log()
+        .for_newest_log()
         .each_node()
     {
         if let Err(error) = read_facts(&node, &mut all).await {

@@ -49,7 +49,7 @@ impl Rejections {
         };
         let page = connection
             .client
-            .of_log(logs::log_of(last_index))
+            .for_log(logs::log_of(last_index))
             .send(&request)
             .await?;
 

@@ -41,7 +41,7 @@ impl SessionCursor {
             page_size,
             summaries_only: true,
         };
-        let page = client.of_log(log).send(&request).await?;
+        let page = client.for_log(log).send(&request).await?;
 
         let next = match page.next_before {
             0 if client.selected_log().is_some() => None,

@@ -45,7 +45,10 @@ pub struct WatchGap {
 }
 
 impl WatchReport {
-    pub(super) fn of(session: &v1::SessionSummary, members: &[v1::SessionMember]) -> Result<Self> {
+    pub(super) fn from_members(
+        session: &v1::SessionSummary,
+        members: &[v1::SessionMember],
+    ) -> Result<Self> {
         let mut coverage = WatchCoverage::default();
         for member in members {
             coverage.add(&LogEntry::parse(&member.entry)?);

@@ -18,9 +18,14 @@ impl Losses {
         Self(sizes.collect())
     }
 
-    /// Returns whether an incomplete lookup still decides its records, because it has read all
-    /// that survived. `gap` is that of its walk.
-    pub(super) fn excuse(&self, lookup: Lookup, extent: &AnswerExtent, gap: Option<&str>) -> bool {
+    /// Returns whether an incomplete lookup read every entry that survived.
+    /// `gap` is that of its walk.
+    pub(super) fn is_conclusive(
+        &self,
+        lookup: Lookup,
+        extent: &AnswerExtent,
+        gap: Option<&str>,
+    ) -> bool {
         let is_cut_by_loss = match extent {
             // Only the loss reports of collectors make it incomplete.
             AnswerExtent::Complete => return lookup != Lookup::Holders && gap.is_none(),
@@ -59,7 +64,7 @@ mod tests {
     fn earlier_loss_leaves_lookups_of_tokens_decided() {
         let excused = |from| {
             let extent = AnswerExtent::CutShort { list: None, from };
-            Lookup::ALL.map(|lookup| Losses(vec![40]).excuse(lookup, &extent, Some("cut")))
+            Lookup::ALL.map(|lookup| Losses(vec![40]).is_conclusive(lookup, &extent, Some("cut")))
         };
 
         assert_eq!(excused(40), [true, false, true, true]);

@@ -36,7 +36,7 @@ async fn approvals_cover_calls_from_before_the_upgrade(version: Version) {
     let kit = open(version);
     let relay = start_relay(&kit);
 
-    let pending = kit.of_tenant(&["approval", "list"])["approvals"].take();
+    let pending = kit.json_for_tenant(&["approval", "list"])["approvals"].take();
     assert_eq!(pending.as_array().unwrap().len(), 3, "{pending}");
     for request in pending.as_array().unwrap() {
         kit.approve(&json!({ "index": request["intent_index"] }));

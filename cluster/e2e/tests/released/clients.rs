@@ -93,7 +93,7 @@ async fn passkey_still_signs(version: Version) {
 
     // The pack has both signatures of the passkey.
     let (pack, policy) = (kit.path("pack.zip"), kit.path("policy.txt"));
-    kit.of_tenant(&["audit", "--from=0", "--allow-incomplete", "--out", &pack]);
+    kit.json_for_tenant(&["audit", "--from=0", "--allow-incomplete", "--out", &pack]);
     let report = kit.text(&[
         "evidence",
         "verify",

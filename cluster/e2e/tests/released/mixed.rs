@@ -27,7 +27,7 @@ impl Mixed {
     /// The same for another caller, without the processes.
     pub(crate) fn caller(&self) -> Self {
         Self {
-            cluster: Cluster::of(
+            cluster: Cluster::new(
                 self.cluster.plan.clone(),
                 Binaries::beside_current().unwrap(),
             ),
@@ -224,7 +224,7 @@ impl Mixed {
     }
 
     /// The same with nodes of the earlier release alone.
-    pub(crate) async fn of_old_nodes(plan: Plan, release: Release, program: &Path) -> Self {
+    pub(crate) async fn with_old_nodes(plan: Plan, release: Release, program: &Path) -> Self {
         Self::with(plan, release, |_| Some(program)).await
     }
 
@@ -233,7 +233,7 @@ impl Mixed {
         release: Release,
         program: impl Fn(usize) -> Option<&'p Path>,
     ) -> Self {
-        let mut cluster = Cluster::of(plan, Binaries::beside_current().unwrap());
+        let mut cluster = Cluster::new(plan, Binaries::beside_current().unwrap());
         for (place, node) in cluster.plan.nodes.clone().iter().enumerate() {
             cluster.initialise(node, &["--bootstrap"]).unwrap();
             if let Some(program) = program(place) {
@@ -363,7 +363,7 @@ async fn released_node_that_lost_its_disk_at_once_cannot_return() {
     let release = NEWEST.unpack(&[]);
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
     plan.begin_under(NEWEST.apply_version()).unwrap();
-    let mut cluster = Cluster::of(plan.clone(), Binaries::beside_current().unwrap());
+    let mut cluster = Cluster::new(plan.clone(), Binaries::beside_current().unwrap());
     for node in &plan.nodes {
         cluster.initialise(node, &["--bootstrap"]).unwrap();
     }

@@ -208,7 +208,7 @@ async fn start_relay(mixed: &Mixed, planned: PlannedRelay, binaries: &Binaries) 
         format!("activated_tool_maps = true\n{config}"),
     )
     .unwrap();
-    let relay = Relay::of(planned, binaries).await;
+    let relay = Relay::new(planned, binaries).await;
 
     // On a busy machine, a relay may decide before it has read them.
     eventually("the relay uses the maps in the log", async || {

@@ -31,14 +31,14 @@ pub(crate) struct Relay {
 
 impl Relay {
     pub(crate) async fn start(stored: &StoredCluster, binaries: &Binaries) -> Self {
-        Self::of(
+        Self::new(
             PlannedRelay::reopen(&stored.plan, |_| ()).unwrap().unwrap(),
             binaries,
         )
         .await
     }
 
-    pub(crate) async fn of(planned: PlannedRelay, binaries: &Binaries) -> Self {
+    pub(crate) async fn new(planned: PlannedRelay, binaries: &Binaries) -> Self {
         Self {
             process: planned.start(binaries).await.unwrap(),
             planned,

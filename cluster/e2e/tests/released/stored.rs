@@ -18,13 +18,12 @@ pub(crate) const SIGNERS: &str =
     "--signer alice=cluster/keys/alice.key.pem --signer bob=cluster/keys/bob.key.pem";
 
 const QUESTIONS_V0_1: [&str; 27] = [
-    "cluster",
-    "status",
-    "checkpoint",
+    "cluster status",
+    "evidence checkpoint",
     "session list",
-    "entry 0",
-    "entry 12",
-    "entry 2587",
+    "log show 0",
+    "log show 12",
+    "log show 2587",
     "access collector list",
     "access collector head gateway",
     "agent list",
@@ -37,12 +36,12 @@ const QUESTIONS_V0_1: [&str; 27] = [
     "agent tool list",
     "cluster outlet list",
     "approval list",
-    "unresolved",
+    "review unresolved",
     "payload retention show",
     "rules show",
     "payload status --subject 00u9 --issuer https://idp.acme.example",
     "log tail --from 0 --once",
-    "replay",
+    "evidence replay",
     "session show run-42",
     "session show run-43",
     "session show airline-000-0",
@@ -52,8 +51,8 @@ const QUESTIONS_SINCE_V0_2: [&str; 16] = [
     "session list",
     "session show run-42",
     "session show run-43",
-    "entry 0",
-    "entry 1000000000005",
+    "log show 0",
+    "log show 1000000000005",
     "access collector list",
     "access collector head gateway",
     "agent list",
@@ -101,7 +100,7 @@ impl StoredCluster {
     }
 
     pub(crate) async fn start(&self, binaries: Binaries) -> Cluster {
-        let mut cluster = Cluster::of(self.plan.clone(), binaries);
+        let mut cluster = Cluster::new(self.plan.clone(), binaries);
         cluster.start_all().await.unwrap();
         cluster
     }
@@ -300,13 +299,13 @@ async fn released_cluster_opens_and_continues(version: Version) {
         Version::V0_1 => QUESTIONS_V0_1.to_vec(),
         Version::V0_2 => [
             &QUESTIONS_SINCE_V0_2[..],
-            &["entry 606", "session show airline-000-0"],
+            &["log show 606", "session show airline-000-0"],
         ]
         .concat(),
         Version::V0_3 => [
             &QUESTIONS_SINCE_V0_2[..],
             &[
-                "entry 606",
+                "log show 606",
                 "session show report-writer-1001",
                 "session show run-44",
             ],
@@ -315,7 +314,7 @@ async fn released_cluster_opens_and_continues(version: Version) {
         Version::V0_4 | Version::V0_5 | Version::V0_6 => [
             &QUESTIONS_SINCE_V0_2[..],
             &[
-                "entry 572",
+                "log show 572",
                 "session show run-44",
                 "session show run-45",
                 "session show run-46",

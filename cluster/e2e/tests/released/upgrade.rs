@@ -109,7 +109,7 @@ async fn rolling_upgrade_works_under_load() {
     );
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
     plan.begin_under(NEWEST.apply_version()).unwrap();
-    let mut mixed = Mixed::of_old_nodes(plan.clone(), release, &node).await;
+    let mut mixed = Mixed::with_old_nodes(plan.clone(), release, &node).await;
     let can_be_raised = NEWEST.apply_version() < APPLY_VERSION;
     if can_be_raised {
         let early = mixed.raise_apply_version();
@@ -130,7 +130,7 @@ async fn rolling_upgrade_works_under_load() {
     })];
 
     let planned = PlannedRelay::add(&plan, RelaySettings::default()).await;
-    let mut relay = Relay::of(planned.unwrap(), &released_programs()).await;
+    let mut relay = Relay::new(planned.unwrap(), &released_programs()).await;
     let load = Arc::new(Load::default());
     loads.push(("relayed", Arc::clone(&load)));
     writers.push(tokio::spawn(report_through(relay.planned.clone(), load)));

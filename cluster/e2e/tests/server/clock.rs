@@ -264,7 +264,7 @@ async fn wrong_clocks_keep_payloads_and_are_repaired() {
         );
     }
     assert_eq!(
-        world.of_tenant(&["contain", "list"])["containments"]
+        world.json_for_tenant(&["contain", "list"])["containments"]
             .as_array()
             .unwrap()
             .len(),

@@ -20,7 +20,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 
 /// Signs another tree of that size as node 2 and node 3, who together are more than half, could
 /// with a leader that lies.
-fn of_another_history(world: &World, size: u64) -> Vec<u8> {
+fn foreign_checkpoint(world: &World, size: u64) -> Vec<u8> {
     let key = |name: &str| -> SigningKey {
         read_key(
             &world
@@ -47,7 +47,7 @@ fn of_another_history(world: &World, size: u64) -> Vec<u8> {
     }
     .note_text();
     let log = key("log");
-    let mut signatures = vec![NoteSignature::of_log(
+    let mut signatures = vec![NoteSignature::by_log(
         &verifier(ORIGIN, SignatureType::Ed25519, &log),
         &log.sign(text.as_bytes()).to_bytes(),
     )];
@@ -58,7 +58,7 @@ fn of_another_history(world: &World, size: u64) -> Vec<u8> {
             SignatureType::CosignatureV1,
             &key,
         );
-        signatures.push(NoteSignature::of_cosigner(
+        signatures.push(NoteSignature::by_cosigner(
             &name,
             unix_s,
             &key.sign(&cosignature_signed_bytes(unix_s, &text))
@@ -84,7 +84,7 @@ async fn future_checkpoint_is_compared_on_catch_up() {
     let mut node_2 = peer_at(&world, 0, "node-2");
     for ahead in [size + 3, size + 1_000, size + 2_000] {
         let shown = PublishedCheckpoint {
-            checkpoint: of_another_history(&world, ahead),
+            checkpoint: foreign_checkpoint(&world, ahead),
             node_id: 3,
         };
         node_2.exchange_checkpoint(shown).await.unwrap();
@@ -111,7 +111,7 @@ async fn diverged_node_gossips_before_exiting() {
     world.published(0, size).await;
     world.cluster.kill(2).unwrap();
     let other = OnlyStatus {
-        shows: Some((1, of_another_history(&world, size))),
+        shows: Some((1, foreign_checkpoint(&world, size))),
         ..Default::default()
     };
     let shown = Arc::clone(&other.shown);

@@ -168,7 +168,7 @@ async fn interrupted_init_resumes() {
     let root = tempfile::tempdir().unwrap();
     let plan =
         proofline_cluster::Plan::create(&root.path().join("cluster"), 1, Tls::Mutual).unwrap();
-    let cluster = proofline_cluster::Cluster::of(
+    let cluster = proofline_cluster::Cluster::new(
         plan,
         proofline_cluster::Binaries::beside_current().unwrap(),
     );

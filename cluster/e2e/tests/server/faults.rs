@@ -6,5 +6,3 @@ pub(crate) mod flood;
 pub(crate) mod long_log;
 pub(crate) mod slow_link;
 pub(crate) mod under_load;
-
-use super::*;

@@ -74,12 +74,12 @@ pub(crate) fn forge(world: &World, first: &Policy, size: TreeSize) -> String {
         root: LogHash::leaf(b"another past"),
     }
     .note_text();
-    let mut lines = vec![NoteSignature::of_log(
+    let mut lines = vec![NoteSignature::by_log(
         log,
         &key("log").sign(text.as_bytes()).to_bytes(),
     )];
     for ((_, node), name) in first.witnesses().zip(["node-1", "node-2"]) {
-        lines.push(NoteSignature::of_cosigner(
+        lines.push(NoteSignature::by_cosigner(
             &node.key,
             1,
             &key(name)

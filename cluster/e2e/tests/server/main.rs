@@ -43,18 +43,4 @@ mod tour;
 mod upgrading;
 mod witness;
 
-pub(crate) use faults::under_load;
-
-pub(crate) use faults::slow_link;
-
-pub(crate) use faults::long_log;
-
 pub(crate) use faults::flood;
-
-pub(crate) use faults::crowd;
-
-pub(crate) use faults::catching_up;
-
-pub(crate) use serial::membership;
-
-pub(crate) use serial::cut_off;

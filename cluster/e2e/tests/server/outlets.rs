@@ -86,7 +86,7 @@ async fn register(world: &World, outlet: v1::Outlet) {
 }
 
 /// An event in a session of a person whom an identity provider knows.
-fn of_person(session: &str) -> Vec<u8> {
+fn person_event(session: &str) -> Vec<u8> {
     let mut event = run_started(session);
     let attribution = event.attribution.as_mut().unwrap();
     attribution.initiator.as_mut().unwrap().issuer = "https://idp.example.com".to_owned();
@@ -94,7 +94,7 @@ fn of_person(session: &str) -> Vec<u8> {
 }
 
 async fn append(world: &World, gateway: &mut Collector, session: &str) -> v1::AppendResponse {
-    let request = gateway.sign(vec![of_person(session)]);
+    let request = gateway.sign(vec![person_event(session)]);
     world
         .ingest(0, &gateway.id)
         .append(request)
@@ -158,7 +158,10 @@ async fn deliveries(
     found
 }
 
-fn of<'a>(deliveries: &'a [v1::OutletDelivery], outlet: &str) -> Vec<&'a v1::OutletDelivery> {
+fn deliveries_to<'a>(
+    deliveries: &'a [v1::OutletDelivery],
+    outlet: &str,
+) -> Vec<&'a v1::OutletDelivery> {
     deliveries
         .iter()
         .filter(|it| it.outlet_id == outlet)
@@ -236,7 +239,7 @@ async fn revocation_is_delivered_and_logged() {
 
     let recorded = deliveries(&world, 2, |found| found.len() == 3).await;
     for id in ["idp", "idp-ed", "hook"] {
-        let [delivery] = of(&recorded, id)[..] else {
+        let [delivery] = deliveries_to(&recorded, id)[..] else {
             panic!("one delivery to {id}")
         };
         assert_eq!(
@@ -432,7 +435,7 @@ async fn statuses_are_handled_slow_receiver_isolated() {
 
     let recorded = deliveries(&world, 0, |found| found.len() == BAD.len()).await;
     for bad in BAD {
-        let [delivery] = of(&recorded, &format!("b-{}", bad.path))[..] else {
+        let [delivery] = deliveries_to(&recorded, &format!("b-{}", bad.path))[..] else {
             panic!("one delivery to {}", bad.path)
         };
         assert_eq!(
@@ -654,7 +657,7 @@ async fn every_unacknowledged_message_is_escalated() {
             .count()
     };
     let recorded = deliveries(&world, 0, |found| delivered(found) == SESSIONS).await;
-    let of_first = of(&recorded, "hook");
+    let of_first = deliveries_to(&recorded, "hook");
     assert_eq!(of_first.len(), SESSIONS);
     assert!(
         of_first

@@ -75,7 +75,7 @@ async fn hung_node_blocks_no_batch_and_is_repaired() {
     )
     .await;
     let never = [uploads.pop().unwrap()];
-    let stopped = Standstill::of(&world, [hung].into_iter()).await;
+    let stopped = Standstill::begin(&world, [hung].into_iter()).await;
     // More batches than may be in flight to one node.
     for batch in uploads.chunks(15) {
         assert_eq!(upload(&world, leads, batch).await, [None; 15]);

@@ -16,8 +16,6 @@ mod removed_callers;
 mod stopped_calls;
 mod telemetry;
 
-pub(crate) use faults::kills;
-
 use std::{ops::Deref, process::Child};
 
 use proofline_cluster::{Binaries, PlannedRelay, RelaySettings, TENANT, Tls};

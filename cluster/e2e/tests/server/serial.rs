@@ -2,5 +2,3 @@
 
 pub(crate) mod cut_off;
 pub(crate) mod membership;
-
-use super::*;

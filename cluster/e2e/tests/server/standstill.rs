@@ -29,7 +29,7 @@ pub(crate) struct Standstill(Vec<u32>);
 
 impl Standstill {
     /// Returns when no thread of these nodes runs any more.
-    pub(crate) async fn of(world: &World, places: impl Iterator<Item = usize>) -> Self {
+    pub(crate) async fn begin(world: &World, places: impl Iterator<Item = usize>) -> Self {
         let processes: Vec<u32> = places
             .map(|place| world.cluster.process_id(place).unwrap())
             .collect();
@@ -44,8 +44,8 @@ impl Standstill {
     }
 
     /// Has everybody but the leader stand still.
-    async fn of_followers(world: &World, leader: usize) -> Self {
-        Self::of(
+    async fn stop_followers(world: &World, leader: usize) -> Self {
+        Self::begin(
             world,
             (0..world.plan().nodes.len()).filter(|place| *place != leader),
         )
@@ -144,7 +144,7 @@ async fn full_inbox_refusal_is_safe_to_retry() {
         .map(|sender| (sender.id.clone(), large(sender)))
         .collect();
     let led = world.leader().await;
-    let standstill = Standstill::of_followers(&world, led).await;
+    let standstill = Standstill::stop_followers(&world, led).await;
     let mut answers = JoinSet::new();
     for (sender, request) in requests.clone() {
         let mut ingest = world.ingest(led, &sender);
@@ -250,7 +250,7 @@ async fn stream_respects_its_window_and_resumes() {
         first.push(world.collector(&format!("first-{n}")).await);
     }
     let led = world.leader().await;
-    let standstill = Standstill::of_followers(&world, led).await;
+    let standstill = Standstill::stop_followers(&world, led).await;
     // Two groups may be under way. These are a group each: two wait, and the stream behind them.
     let mut before = JoinSet::new();
     for sender in &mut first {
@@ -301,7 +301,7 @@ async fn stream_respects_its_window_and_resumes() {
 async fn command_reports_waiting_for_quorum() {
     let world = World::start(3, Tls::Off).await;
     let led = world.leader().await;
-    let _standstill = Standstill::of_followers(&world, led).await;
+    let _standstill = Standstill::stop_followers(&world, led).await;
     let plan = world.plan();
     let mut contain = program("proofline");
     contain.arg("--profile").arg(plan.profile("admin")).args([
@@ -393,7 +393,7 @@ async fn queued_events_are_reported_once_appended() {
         .unwrap();
     lines.flush().unwrap();
     world.published(led, SIGNED_TOGETHER as u64).await;
-    let standstill = Standstill::of_followers(&world, led).await;
+    let standstill = Standstill::stop_followers(&world, led).await;
     lines
         .write_all(format!("{bare}\n{good}\n").as_bytes())
         .unwrap();

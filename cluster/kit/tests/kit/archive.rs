@@ -20,7 +20,7 @@ struct Auditor {
 }
 
 impl Auditor {
-    async fn of(entries: usize) -> Self {
+    async fn from_entries(entries: usize) -> Self {
         let kit = Kit::with_apply_version(1);
         let gateway = kit.collector("gateway").await;
         let mut auditor = Self { kit, gateway };
@@ -79,7 +79,7 @@ fn alter(path: &Path) -> Vec<u8> {
 
 #[tokio::test]
 async fn receipt_needs_a_checkpoint_to_be_proven() {
-    let auditor = Auditor::of(20).await;
+    let auditor = Auditor::from_entries(20).await;
     let profile = auditor.kit.plan().profile("auditor");
     let proven = auditor.run(
         "proofline",
@@ -140,7 +140,7 @@ async fn receipt_needs_a_checkpoint_to_be_proven() {
 
 #[tokio::test]
 async fn archive_grows_and_names_altered_files() {
-    let mut auditor = Auditor::of(600).await;
+    let mut auditor = Auditor::from_entries(600).await;
     expect(&auditor.archive(), VERIFIED, "kept");
     expect(&auditor.check(), VERIFIED, "VERIFIED");
     let replayed = auditor.run(
@@ -215,7 +215,7 @@ async fn archive_grows_and_names_altered_files() {
 
 #[tokio::test]
 async fn two_runs_do_not_write_one_archive() {
-    let auditor = Auditor::of(20).await;
+    let auditor = Auditor::from_entries(20).await;
     expect(&auditor.archive(), VERIFIED, "kept");
     let held = File::options()
         .write(true)
@@ -230,7 +230,7 @@ async fn two_runs_do_not_write_one_archive() {
 
 #[tokio::test]
 async fn altered_archive_is_not_extended() {
-    let mut auditor = Auditor::of(300).await;
+    let mut auditor = Auditor::from_entries(300).await;
     expect(&auditor.archive(), VERIFIED, "kept");
     alter(&auditor.path("archive/tile/entries/000"));
     auditor.append(10).await;
@@ -240,7 +240,10 @@ async fn altered_archive_is_not_extended() {
 
 #[tokio::test]
 async fn other_ledgers_archive_is_untouched() {
-    let (one, other) = (Auditor::of(20).await, Auditor::of(20).await);
+    let (one, other) = (
+        Auditor::from_entries(20).await,
+        Auditor::from_entries(20).await,
+    );
     expect(&one.archive(), VERIFIED, "kept");
     let theirs = fs::read(one.path("archive/checkpoint")).unwrap();
     fs::rename(one.path("archive"), other.path("archive")).unwrap();
@@ -255,7 +258,7 @@ async fn other_ledgers_archive_is_untouched() {
 
 #[tokio::test]
 async fn evidence_is_overwritten_only_on_request() {
-    let auditor = Auditor::of(5).await;
+    let auditor = Auditor::from_entries(5).await;
     let profile = auditor.kit.plan().profile("auditor");
     let prove = |rest: &[&str]| {
         auditor.run(

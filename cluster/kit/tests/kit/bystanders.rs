@@ -52,7 +52,7 @@ fn sessions_in(text: &str, prefix: &str) -> Vec<&'static str> {
 /// Returns the sessions whose content a verified export has.
 fn exported(kit: &Kit, scope: &[&str]) -> Vec<&'static str> {
     let file = kit.path("evidence.zip");
-    kit.of_tenant(
+    kit.json_for_tenant(
         &[
             &[
                 "evidence",
@@ -122,7 +122,9 @@ async fn scope_of_an_instance_lacks_the_other_instances() {
         ],
     );
 
-    let scope = kit.of_tenant(&["incident", "scope", "pod"]).to_string();
+    let scope = kit
+        .json_for_tenant(&["incident", "scope", "pod"])
+        .to_string();
     assert_eq!(sessions_in(&scope, ""), ["suspect", "helper"], "{scope}");
 }
 

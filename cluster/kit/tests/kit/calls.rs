@@ -144,7 +144,7 @@ async fn check(version: u32, plan: Vec<Planned>) {
             .into_iter()
             .chain(options.iter().map(String::as_str))
             .collect();
-        let table = kit.of_tenant(&line);
+        let table = kit.json_for_tenant(&line);
         let listed = table["calls"].as_array().unwrap().iter().map(|it| {
             json!([
                 it["index"],
@@ -325,7 +325,7 @@ async fn resource_that_only_an_outcome_names_finds_its_call() {
         .await;
     relay.delivered().await;
 
-    let table = kit.of_tenant(&["log", "calls", "--resource=db://found"]);
+    let table = kit.json_for_tenant(&["log", "calls", "--resource=db://found"]);
     assert_eq!(table["calls"][0]["outcome"], "succeeded", "{table}");
 }
 

@@ -400,7 +400,7 @@ async fn new_journal_learns_what_the_log_has() {
     let signer = signer(&kit, "gateway").await;
     let event = payment("s");
     let [first, found, repeated] =
-        ["first", "found", "repeated"].map(|name| SourceKey::of(name, &[]));
+        ["first", "found", "repeated"].map(|name| SourceKey::new(name, &[]));
     collector(&kit, &signer)
         .append(vec![SourceEvent::read_from(first, &event)])
         .await

@@ -83,12 +83,12 @@ async fn console_needs_both_own_and_user_access() {
 
     assert_eq!(rights(&wide, index).await, [true, false, true, false]);
     assert_eq!(
-        rights(&wide.naming(&all).of_log(0), index).await,
+        rights(&wide.naming(&all).for_log(0), index).await,
         [true, true, true, false]
     );
     assert_eq!(
         rights(
-            &wide.naming(&person("ben", &[TENANT], &[])).of_log(0),
+            &wide.naming(&person("ben", &[TENANT], &[])).for_log(0),
             index
         )
         .await,

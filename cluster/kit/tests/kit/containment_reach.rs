@@ -9,7 +9,7 @@ fn warning(kit: &Kit, kind: &str, id: &str) -> Value {
     let began = kit.sign("rita", &["contain", kind, id, "--reason", "test"]);
     let number = began["containment"]["containment_id"].as_str().unwrap();
 
-    let effect = kit.of_tenant(&["contain", "effect", number]);
+    let effect = kit.json_for_tenant(&["contain", "effect", number]);
     assert_eq!(effect["target_warning"], began["target_warning"], "{id}");
     began["target_warning"].clone()
 }

@@ -65,7 +65,7 @@ struct Responder<'a> {
 }
 
 impl<'a> Responder<'a> {
-    async fn of(kit: &'a Kit) -> Self {
+    async fn new(kit: &'a Kit) -> Self {
         kit.plan().add_client("night-shift").unwrap();
         for role in [v1::Role::Responder, v1::Role::Auditor] {
             kit.grant("night-shift", role, TENANT).await;
@@ -105,7 +105,7 @@ async fn seal_of_a_session_that_stopped_has_no_warning() {
     let [denied, _] = does("night", "", "export");
     append(&kit, &mut gateway, &[denied]).await;
 
-    let rita = Responder::of(&kit).await;
+    let rita = Responder::new(&kit).await;
     let sealed = told(&rita.signs("session seal night --reason done"));
     assert!(!sealed.contains("still active"), "{sealed}");
     assert!(!sealed.contains("could not check"), "{sealed}");
@@ -123,7 +123,7 @@ async fn alert_to_evidence_takes_eight_commands() {
     .concat();
     let first = append(&kit, &mut gateway, &at_night).await.first_index;
 
-    let rita = Responder::of(&kit).await;
+    let rita = Responder::new(&kit).await;
     let contained = rita.asks("contain list");
     let alert = &contained["containments"][0];
     assert_eq!(
@@ -219,7 +219,7 @@ async fn help_queries_work_for_a_tenant_auditor() {
         initiator.unwrap().issuer = "\u{202e}idp".to_owned();
     }
     append(&kit, &mut gateway, &events).await;
-    let auditor = Responder::of(&kit).await;
+    let auditor = Responder::new(&kit).await;
     let questions = everyday_questions(&kit);
     let found = [
         "u-1",

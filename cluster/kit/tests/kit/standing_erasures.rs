@@ -73,7 +73,7 @@ impl Deferred {
     fn states_in_pack(&self) -> Vec<String> {
         let pack = self.kit.path("pack.zip");
         let export = ["audit", "--from", "0", "--force", "--out", &pack];
-        self.kit.of_tenant(&export);
+        self.kit.json_for_tenant(&export);
         interop::assert_verifies(&self.kit, "verify_audit.py", "pack.zip", "complete");
         AuditFile::read(pack.as_ref()).table("erasure-requests", "state")
     }
@@ -103,7 +103,8 @@ async fn release_erases_the_older_payloads_and_keeps_the_newer() {
 
     let file = it.kit.path("s.zip");
     let export = ["evidence", "export", "--session", "s", "--payloads"];
-    it.kit.of_tenant(&[&export[..], &["--out", &file]].concat());
+    it.kit
+        .json_for_tenant(&[&export[..], &["--out", &file]].concat());
     let verified = it.kit.text(&["evidence", "verify", &file]);
     assert!(verified.contains("erased at index"), "{verified}");
     interop::assert_verifies(&it.kit, "verify_evidence.py", "s.zip", "complete");
@@ -119,7 +120,8 @@ async fn order_of_an_ended_log_is_carried_out_and_proven_in_its_successor() {
 
     let file = it.kit.path("s.zip");
     let export = ["evidence", "export", "--session", "s", "--payloads"];
-    it.kit.of_tenant(&[&export[..], &["--out", &file]].concat());
+    it.kit
+        .json_for_tenant(&[&export[..], &["--out", &file]].concat());
     let verified = it.kit.text(&["evidence", "verify", &file]);
     assert!(verified.contains("erased at index"), "{verified}");
     interop::assert_verifies(&it.kit, "verify_evidence.py", "s.zip", "complete");
@@ -131,7 +133,7 @@ async fn withdrawn_order_erases_nothing() {
     it.release(" --keep-hold");
     assert_eq!(it.status().exit_code, DEGRADED);
 
-    let waiting = it.kit.of_tenant(&["payload", "hold", "list"]);
+    let waiting = it.kit.json_for_tenant(&["payload", "hold", "list"]);
     let order = waiting["waiting_erasures"][0]["index"].as_str().unwrap();
     let withdraw = format!("payload withdraw {order} --reason mistake");
     assert_eq!(it.signed(REGISTRAR_NAMES, &withdraw).exit_code, 0);

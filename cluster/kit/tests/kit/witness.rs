@@ -51,7 +51,7 @@ impl Log {
 
     fn signed(&self, text: String) -> String {
         let signature =
-            NoteSignature::of_log(&self.name, &self.key.sign(text.as_bytes()).to_bytes());
+            NoteSignature::by_log(&self.name, &self.key.sign(text.as_bytes()).to_bytes());
         SignedNote::new(text, vec![signature]).unwrap().encode()
     }
 }

@@ -34,13 +34,11 @@ impl SegmentName {
     }
 
     /// Returns the path of its sealed file, relative to the backup.
-    #[must_use]
     pub fn sealed_file(&self) -> String {
         format!("payloads/{}/payloads.sealed", self.0)
     }
 
     /// Returns the path of its key file.
-    #[must_use]
     pub fn key_file(&self, keys: &Path) -> PathBuf {
         keys.join(format!("{}.key", self.0))
     }
@@ -54,9 +52,6 @@ impl SegmentName {
     }
 
     /// Lists the segments of a key directory.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn all_in(keys: &Path) -> io::Result<Vec<Self>> {
         Ok(stems(keys, ".key")?
             .into_iter()
@@ -82,7 +77,6 @@ impl BackupFiles {
     pub const PROGRESS: &str = "payloads/progress";
 
     /// Refers to the payloads under a directory.
-    #[must_use]
     pub fn in_directory(root: &Path) -> Self {
         Self {
             root: root.to_owned(),
@@ -91,7 +85,6 @@ impl BackupFiles {
     }
 
     /// Refers to the payloads under a prefix in a bucket.
-    #[must_use]
     pub fn in_bucket(bucket: Arc<dyn Objects>) -> Self {
         Self {
             root: bucket.to_string().into(),
@@ -100,7 +93,6 @@ impl BackupFiles {
     }
 
     /// Returns where the payloads are, for messages. A bucket's options are left out.
-    #[must_use]
     pub fn folder(&self) -> PathBuf {
         let address = self.root.to_str().filter(|_| self.bucket.is_some());
         let prefix = address.and_then(|address| address.split('?').next());
@@ -162,9 +154,6 @@ impl BackupFiles {
     }
 
     /// Reads the inventory; `None` if it is missing or damaged.
-    ///
-    /// # Errors
-    /// As [`Self::read`].
     pub fn inventory(&self) -> io::Result<Option<PayloadInventory>> {
         let file = self.read(Self::INVENTORY)?.unwrap_or_default();
         let content = file
@@ -174,9 +163,6 @@ impl BackupFiles {
     }
 
     /// Reads the progress file; `None` if it is missing or damaged.
-    ///
-    /// # Errors
-    /// As [`Self::read`].
     pub fn progress(&self) -> io::Result<Option<PayloadBackupProgress>> {
         let exact = |file: Vec<u8>| {
             PayloadBackupProgress::decode(&file[..])
@@ -210,7 +196,6 @@ impl BackupFiles {
 }
 
 /// Returns the bytes of an inventory's file.
-#[must_use]
 pub fn encode_inventory(inventory: &PayloadInventory) -> Vec<u8> {
     let mut file = inventory.encode_to_vec();
     file.extend(blake3::hash(&file).as_bytes());

@@ -31,9 +31,6 @@ pub struct Group {
 
 impl Group {
     /// Lists the groups of a key directory.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn all(backup: &BackupFiles, keys: &Path) -> io::Result<Vec<Self>> {
         let group = |name: String| Self {
             key_file: keys.join(format!("{name}.key")),

@@ -50,7 +50,6 @@ impl KeyRecord {
     }
 
     /// Decrypts the payload; `None` unless that gives what the digest commits to.
-    #[must_use]
     pub fn open(&self, sealed: &[u8]) -> Option<UploadedPayload> {
         let mut text = Zeroizing::new(
             sealed
@@ -157,7 +156,6 @@ pub struct KeyFile {
 
 impl KeyFile {
     /// Reads what is intact.
-    #[must_use]
     pub fn decode(file: &[u8]) -> Self {
         let slots: Vec<_> = file.chunks(RECORD_BYTES).map(KeyRecord::decode).collect();
         let is_blank = |record: &[u8]| record.iter().all(|byte| *byte == 0);
@@ -170,7 +168,6 @@ impl KeyFile {
 
     /// Returns the file's bytes. A damaged record is blanked: it may still hold a key, which no
     /// erasure could name.
-    #[must_use]
     pub fn encode(&self) -> Zeroizing<Vec<u8>> {
         let mut file = Zeroizing::new(Vec::with_capacity(self.slots.len() * RECORD_BYTES));
         for slot in &self.slots {
@@ -183,7 +180,6 @@ impl KeyFile {
     }
 
     /// Returns whether it was read with a damaged record.
-    #[must_use]
     pub fn is_damaged(&self) -> bool {
         self.is_damaged
     }

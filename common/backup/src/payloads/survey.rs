@@ -67,7 +67,7 @@ impl Survey {
 
         for name in SegmentName::all_in(keys)? {
             let payloads = survey.read_segment(backup, keys, &name)?;
-            survey.note_readable(&payloads);
+            survey.count_readable(&payloads);
             take(payloads)?;
         }
 
@@ -78,7 +78,7 @@ impl Survey {
                     survey.damaged_files.push(relative.display().to_string());
                     continue;
                 };
-                survey.note_readable(&payloads);
+                survey.count_readable(&payloads);
                 take(payloads)?;
             }
         }
@@ -137,7 +137,7 @@ impl Survey {
         Ok(payloads)
     }
 
-    fn note_readable(&mut self, payloads: &[UploadedPayload]) {
+    fn count_readable(&mut self, payloads: &[UploadedPayload]) {
         self.states.extend(
             payloads
                 .iter()

@@ -117,7 +117,7 @@ impl<'t> Guard<'t> {
 
     /// Returns whether a value may end up as a command, or as an argument that is no credential.
     fn may_be_used(&self, head: &str, variable: Option<&str>, value: &str) -> bool {
-        let flow = self.flow.get_or_init(|| Flow::of(&self.texts));
+        let flow = self.flow.get_or_init(|| Flow::from_texts(&self.texts));
         let is_expanded = variable.is_some_and(|name| flow.expanded.contains(name));
 
         if flow.runs_data || flow.runs_anything {
@@ -134,7 +134,7 @@ impl<'t> Guard<'t> {
 }
 
 impl<'t> Flow<'t> {
-    fn of(texts: &[&'t str]) -> Self {
+    fn from_texts(texts: &[&'t str]) -> Self {
         let mut expanded = HashSet::new();
         for text in texts {
             for (at, _) in text.match_indices(['$', '%']) {

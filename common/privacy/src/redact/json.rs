@@ -117,15 +117,16 @@ impl<'r, 'v> Walk<'r, 'v> {
         };
         // Of `name` and `key`, the one that says most counts.
         let pair_name =
-            listed(PAIR_NAMES).max_by_key(|name| SecretName::of(name).map(|name| name.strength));
-        let pair = pair_name.and_then(|name| SecretName::of(name).or(SecretName::of_label(name)));
-        let field = listed(FIELD_LABELS).find_map(SecretName::of_label);
+            listed(PAIR_NAMES).max_by_key(|name| SecretName::parse(name).map(|name| name.strength));
+        let pair =
+            pair_name.and_then(|name| SecretName::parse(name).or(SecretName::from_label(name)));
+        let field = listed(FIELD_LABELS).find_map(SecretName::from_label);
         let has_owner = members.keys().any(|name| is_listed(OWNERS, name));
 
         for (name, member) in members {
             let mut context = Context {
                 name,
-                secret_name: SecretName::of(name),
+                secret_name: SecretName::parse(name),
                 may_be_target: !has_owner,
                 cookies: None,
             };

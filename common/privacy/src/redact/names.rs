@@ -70,7 +70,7 @@ pub(super) enum Strength {
 }
 
 impl SecretName {
-    pub(super) fn of(name: &str) -> Option<Self> {
+    pub(super) fn parse(name: &str) -> Option<Self> {
         let lower = name.to_ascii_lowercase();
         if !KEYWORDS.split(' ').any(|keyword| lower.contains(keyword)) {
             return None;
@@ -82,14 +82,14 @@ impl SecretName {
                 strength: Strength::Strong,
             }),
             None if name.len() > NAME_BYTES_MAX => None,
-            None if name.contains(' ') => Self::of_parts(name).or_else(|| Self::of_words(name)),
-            None => Self::of_parts(name),
+            None if name.contains(' ') => Self::from_parts(name).or_else(|| Self::from_words(name)),
+            None => Self::from_parts(name),
         }
     }
 
     /// Reads words that end with a secret's noun, such as `Secret access key`. They may be prose, so
     /// the value must look like a secret too.
-    pub(super) fn of_words(words: &str) -> Option<Self> {
+    pub(super) fn from_words(words: &str) -> Option<Self> {
         let parts = parts(words);
         let label = parts.rsplit(|part| is_listed(PREPOSITIONS, part)).next()?;
         let variable = label.join("_").to_ascii_uppercase();
@@ -103,11 +103,11 @@ impl SecretName {
     }
 
     /// Reads the label or the selector of a form field, such as `Password field` or `#api-key`.
-    pub(super) fn of_label(label: &str) -> Option<Self> {
+    pub(super) fn from_label(label: &str) -> Option<Self> {
         let label = before(label, label.floor_char_boundary(NAME_BYTES_MAX));
         let mut parts = parts(label);
         while parts.pop_if(|part| is_listed(WIDGETS, part)).is_some() {}
-        Self::of(&parts.join("_").to_ascii_lowercase())
+        Self::parse(&parts.join("_").to_ascii_lowercase())
     }
 
     /// Returns whether a literal value under this name is a secret.
@@ -121,7 +121,7 @@ impl SecretName {
     }
 
     /// Reads a name that does not end with a secret's name.
-    fn of_parts(name: &str) -> Option<Self> {
+    fn from_parts(name: &str) -> Option<Self> {
         let parts = parts(name);
         let weak = |kind| Self {
             kind,

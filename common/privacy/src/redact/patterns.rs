@@ -17,7 +17,6 @@ pub enum PatternError {
     /// The file is not TOML of the documented form.
     #[error("{0}")]
     Form(#[from] toml::de::Error),
-    /// The file has no pattern.
     #[error("the file has no pattern: add a [[rules]] table with `id` and `regex`")]
     Empty,
     /// A rule cannot be used.

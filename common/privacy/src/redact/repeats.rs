@@ -18,7 +18,9 @@ pub(super) struct Repeats<'r> {
 impl<'r> Repeats<'r> {
     /// Takes secrets and their kinds. Returns `None` if none is distinctive: the password
     /// `postgres` says nothing about the same word elsewhere.
-    pub(super) fn of<'t>(secrets: impl Iterator<Item = (&'t str, &'r str)>) -> Option<Self> {
+    pub(super) fn from_secrets<'t>(
+        secrets: impl Iterator<Item = (&'t str, &'r str)>,
+    ) -> Option<Self> {
         let secrets: BTreeMap<&str, &str> = secrets
             .filter(|(secret, _)| SECRET_BYTES.contains(&secret.len()))
             .filter(|(secret, _)| words::is_password_like(secret))

@@ -88,7 +88,7 @@ impl<'t> Scanner<'t> {
 
     /// `start` follows `name: NAME, value:`.
     pub(super) fn after_pair(&mut self, name: &str, start: usize) -> Option<Found> {
-        let name = SecretName::of(name)?;
+        let name = SecretName::parse(name)?;
         let value = self.value(start, "")?;
         let is_code = !value.is_quoted
             && (after(self.text, value.range.end).starts_with(['(', '{'])
@@ -131,7 +131,7 @@ impl<'t> Scanner<'t> {
             return None;
         }
 
-        let name = SecretName::of_words(label)?;
+        let name = SecretName::from_words(label)?;
         let value = self.short_value(start, "")?;
         let text = value.without_ending(&['.', ',', '*']);
         let is_code = after(self.text, value.range.end).starts_with(['(', '{'])
@@ -159,7 +159,7 @@ impl<'t> Scanner<'t> {
             return None;
         }
 
-        let secret_name = SecretName::of(name.trim_start_matches('-'))?;
+        let secret_name = SecretName::parse(name.trim_start_matches('-'))?;
         let kind = secret_name.kind;
 
         // `secret:prod/db` names a resource, and is no secret itself.

@@ -121,13 +121,11 @@ fn names() -> String {
 }
 
 /// Tells whether this bug was chosen.
-#[must_use]
 pub fn is_chosen(bug: Bug) -> bool {
     CHOSEN.get().copied().flatten() == Some(bug)
 }
 
 /// Returns whether this node accepts unsigned batches.
-#[must_use]
 pub fn takes_forgeries() -> bool {
     is_chosen(Bug::EvilForgedEvent) || is_chosen(Bug::EvilSwappedEvents)
 }
@@ -140,7 +138,6 @@ pub fn group_begins(containments: u64) {
 
 /// Tells whether a containment was there when events of this group were admitted, one group
 /// earlier.
-#[must_use]
 pub fn was_known(containment: u64) -> bool {
     containment <= KNOWN[0].load(Ordering::SeqCst)
 }
@@ -151,13 +148,11 @@ pub fn opened(size: TreeSize) {
 }
 
 /// Tells whether an entry was made since this process opened the log.
-#[must_use]
 pub fn is_since_start(index: u64) -> bool {
     OPENED_AT.get().is_none_or(|at| index >= at.0)
 }
 
 /// Returns the time of this machine.
-#[must_use]
 pub fn local_time() -> UnixNanos {
     UnixNanos(clock::now_unix_ns())
 }

@@ -132,14 +132,18 @@ fn signed(
     let log = VerifierKey::new(
         origin,
         SignatureType::Ed25519,
-        context.log_keys.of(&state)?.verifying_key().as_bytes(),
+        context
+            .log_keys
+            .for_state(&state)?
+            .verifying_key()
+            .as_bytes(),
     )
     .ok()?;
-    let mut signatures = vec![NoteSignature::of_log(
+    let mut signatures = vec![NoteSignature::by_log(
         &log,
         &context
             .log_keys
-            .of(&state)?
+            .for_state(&state)?
             .sign(text.as_bytes())
             .to_bytes(),
     )];
@@ -162,7 +166,7 @@ fn signed(
             &node.public_key,
         )
         .ok()?;
-        signatures.push(NoteSignature::of_cosigner(&key, unix_s, signature));
+        signatures.push(NoteSignature::by_cosigner(&key, unix_s, signature));
     }
     Some(
         SignedNote::new(text, signatures)

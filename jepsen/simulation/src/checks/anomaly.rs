@@ -20,7 +20,6 @@ pub struct Anomaly {
 
 impl Anomaly {
     /// Begins an anomaly.
-    #[must_use]
     pub fn new(name: &'static str, detail: impl Into<String>) -> Self {
         Self {
             name,
@@ -32,7 +31,6 @@ impl Anomaly {
     }
 
     /// Names the entry.
-    #[must_use]
     pub fn at(self, index: u64) -> Self {
         Self {
             index: Some(index),
@@ -41,14 +39,12 @@ impl Anomaly {
     }
 
     /// Names the operations.
-    #[must_use]
     pub fn by(mut self, operations: impl IntoIterator<Item = OperationId>) -> Self {
         self.operations.extend(operations);
         self
     }
 
     /// Names the nodes.
-    #[must_use]
     pub fn on(mut self, nodes: impl IntoIterator<Item = NodeId>) -> Self {
         self.nodes.extend(nodes);
         self
@@ -73,7 +69,6 @@ pub enum Judgement {
 
 impl Judgement {
     /// Tells whether it holds.
-    #[must_use]
     pub const fn is_true(&self) -> bool {
         matches!(self, Self::True)
     }

@@ -134,7 +134,7 @@ pub(super) fn liveness(reading: &RunIndex<'_>) -> Judgement {
     ];
     for (name, bound, spans) in demands {
         for (from, to) in spans.into_iter().filter(|(from, to)| from < to) {
-            check_gaps(&acknowledged, (from, to), name, bound, &mut found);
+            check_gaps(&acknowledged, from, to, name, bound, &mut found);
         }
     }
     found.judgement()
@@ -163,7 +163,8 @@ pub(super) fn spare(reading: &RunIndex<'_>) -> Judgement {
         if marked.at < end {
             check_gaps(
                 &acknowledged,
-                (marked.at, end),
+                marked.at,
+                end,
                 "no-writes-without-the-spare",
                 reading.case.bounds.cannot_call_ms,
                 &mut found,
@@ -188,7 +189,8 @@ fn acknowledgements(reading: &RunIndex<'_>) -> Vec<Moment> {
 
 fn check_gaps(
     acknowledged: &[Moment],
-    (from, to): (Moment, Moment),
+    from: Moment,
+    to: Moment,
     name: &'static str,
     bound: u64,
     found: &mut AnomalyCollector,
@@ -289,7 +291,7 @@ pub(super) fn not_vacuous(reading: &RunIndex<'_>) -> Judgement {
     }
     let is_unknown = |it: &&Operation| matches!(it.outcome, Outcome::Info { .. });
     if scheduled.iter().any(|fault| fault.is_of_relay()) {
-        Deliveries::of(reading.operations(), reading.log, &reading.entries)
+        Deliveries::collect(reading.operations(), reading.log, &reading.entries)
             .check_not_vacuous(&mut found);
     }
     if scheduled.iter().any(|fault| !fault.is_of_relay())

@@ -120,7 +120,6 @@ pub enum EntryBody {
 
 impl Entry {
     /// Parses exact bytes; `None` when they are no entry.
-    #[must_use]
     pub fn parse(exact: &Bytes) -> Option<Self> {
         // Parts of the bytes are shared, not copied.
         let entry = v1::Entry::decode(exact.clone()).ok()?;
@@ -144,7 +143,6 @@ impl Entry {
     }
 
     /// Returns the batch that it is of.
-    #[must_use]
     pub const fn batch(&self) -> Option<&BatchId> {
         match &self.body {
             EntryBody::Event { batch, .. }
@@ -155,7 +153,6 @@ impl Entry {
     }
 
     /// Returns the nonce of a command or an opening.
-    #[must_use]
     pub const fn nonce(&self) -> Option<Nonce> {
         match &self.body {
             EntryBody::Revoke { nonce, .. }
@@ -298,7 +295,7 @@ fn event(recorded: v1::RecordedEvent, ruling: Ruling) -> Option<EntryBody> {
         batch: batch(at),
         // An id in another format counts as one that no client sent.
         id: EventId(glimpse.id.as_slice().try_into().unwrap_or_default()),
-        digest: Digest::of(exact),
+        digest: Digest::from_bytes(exact),
         ruling,
         parent: parent.filter(|parent| !parent.is_empty()),
         spawned,

@@ -19,7 +19,6 @@ pub struct CheckpointForger {
 
 impl CheckpointForger {
     /// Takes the log's key and each node's name and key.
-    #[must_use]
     pub fn new(origin: &str, log: SigningKey, nodes: Vec<(String, SigningKey)>) -> Self {
         Self {
             origin: origin.to_owned(),
@@ -30,14 +29,13 @@ impl CheckpointForger {
 
     /// Returns the policy that these keys meet: the log, and two of the nodes. None when a name is
     /// none.
-    #[must_use]
     pub fn policy(&self) -> Option<Policy> {
         let nodes = self
             .nodes
             .iter()
             .map(|(name, key)| verifier_key(name, SignatureType::CosignatureV1, key))
             .collect::<Option<Vec<_>>>()?;
-        Policy::of_cluster(
+        Policy::for_cluster(
             verifier_key(&self.origin, SignatureType::Ed25519, &self.log)?,
             nodes,
             Threshold::Of(2),
@@ -46,7 +44,6 @@ impl CheckpointForger {
     }
 
     /// Signs a size and a root with every key.
-    #[must_use]
     pub fn sign(&self, size: u64, root: Digest) -> Option<CheckpointSeen> {
         let origin = KeyName::parse(&self.origin).ok()?;
         let text = Checkpoint {
@@ -56,7 +53,7 @@ impl CheckpointForger {
         }
         .note_text();
         let log = verifier_key(&self.origin, SignatureType::Ed25519, &self.log)?;
-        let mut signatures = vec![NoteSignature::of_log(
+        let mut signatures = vec![NoteSignature::by_log(
             &log,
             &self.log.sign(text.as_bytes()).to_bytes(),
         )];
@@ -64,7 +61,7 @@ impl CheckpointForger {
             let signature = key
                 .sign(&cosignature_signed_bytes(1_700_000_000, &text))
                 .to_bytes();
-            signatures.push(NoteSignature::of_cosigner(
+            signatures.push(NoteSignature::by_cosigner(
                 &verifier_key(name, SignatureType::CosignatureV1, key)?,
                 1_700_000_000,
                 &signature,

@@ -381,7 +381,6 @@ pub enum MutationResult {
 
 impl Mutation {
     /// Alters a copy of a run; none when it has nothing that could be altered so.
-    #[must_use]
     pub fn altered(
         &self,
         case: &RecordedRun,
@@ -392,13 +391,12 @@ impl Mutation {
         (self.alter)(&mut MutationContext {
             case: &mut altered,
             forgery,
-            rng: Random::of(seed, self.name),
+            rng: Random::new(seed, self.name),
         })?;
         Some(altered)
     }
 
     /// Alters a copy of a run and asks the predicate.
-    #[must_use]
     pub fn apply(
         &self,
         case: &RecordedRun,
@@ -426,7 +424,6 @@ impl Mutation {
 }
 
 /// Applies each mutation to a run.
-#[must_use]
 pub fn mutate_all(
     case: &RecordedRun,
     forgery: &CheckpointForger,
@@ -439,7 +436,6 @@ pub fn mutate_all(
 }
 
 /// Returns the result of every mutation, as a Markdown table.
-#[must_use]
 pub fn table(mutated: &[(&'static Mutation, MutationResult)]) -> String {
     let mut text = "| alteration | must be noticed by | what it says |\n|---|---|---|\n".to_owned();
     for (mutation, became) in mutated {

@@ -13,13 +13,11 @@ macro_rules! predicates {
             pub const ALL: [Self; 22] = [$(Self::$name),*];
 
             /// Returns its number and name.
-            #[must_use]
             pub const fn label(self) -> &'static str {
                 match self { $(Self::$name => $label,)* }
             }
 
             /// Returns what it says.
-            #[must_use]
             pub const fn words(self) -> &'static str {
                 match self { $(Self::$name => $words,)* }
             }

@@ -42,7 +42,7 @@ pub(super) struct Deliveries<'a> {
 }
 
 impl<'a> Deliveries<'a> {
-    pub(super) fn of(
+    pub(super) fn collect(
         operations: &'a [Operation],
         log: &[Bytes],
         entries: &[Option<Entry>],

@@ -19,7 +19,6 @@ pub struct CheckReport {
 
 impl CheckReport {
     /// Tells whether every predicate holds.
-    #[must_use]
     pub fn passes(&self) -> bool {
         self.judgements
             .iter()
@@ -27,7 +26,6 @@ impl CheckReport {
     }
 
     /// Returns the predicates that are false.
-    #[must_use]
     pub fn violated(&self) -> Vec<Predicate> {
         let is_false = |judgement: &Judgement| matches!(judgement, Judgement::False { .. });
         self.judgements
@@ -75,13 +73,11 @@ impl fmt::Display for CheckReport {
 }
 
 /// Judges a run by every predicate.
-#[must_use]
 pub fn judge(case: &RecordedRun) -> CheckReport {
-    judge_read(&RunIndex::of(case))
+    judge_read(&RunIndex::from_case(case))
 }
 
 /// Judges a run that was read, on all processors.
-#[must_use]
 pub fn judge_read(reading: &RunIndex<'_>) -> CheckReport {
     let next = AtomicUsize::new(0);
     let worker = || {
@@ -105,9 +101,8 @@ pub fn judge_read(reading: &RunIndex<'_>) -> CheckReport {
 }
 
 /// Judges a run by one predicate.
-#[must_use]
 pub fn judge_one(case: &RecordedRun, predicate: Predicate) -> Judgement {
-    RunIndex::of(case).judged(predicate).clone()
+    RunIndex::from_case(case).judged(predicate).clone()
 }
 
 impl RunIndex<'_> {

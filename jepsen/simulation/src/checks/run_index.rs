@@ -122,8 +122,7 @@ pub struct RunIndex<'a> {
 
 impl<'a> RunIndex<'a> {
     /// Reads a case.
-    #[must_use]
-    pub fn of(case: &'a RecordedRun) -> Self {
+    pub fn from_case(case: &'a RecordedRun) -> Self {
         let log: &[Bytes] = case
             .finals
             .nodes

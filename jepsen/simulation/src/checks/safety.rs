@@ -78,7 +78,7 @@ pub(super) fn nothing_lost(reading: &RunIndex<'_>) -> Judgement {
     let reported = marks
         .filter(|marked| matches!(marked.what, Mark::RelayDamageReported { records: 1.. }))
         .count() as u64;
-    Deliveries::of(reading.operations(), reading.log, &reading.entries)
+    Deliveries::collect(reading.operations(), reading.log, &reading.entries)
         .check_nothing_lost(&mut found, reported);
     found.judgement()
 }
@@ -205,7 +205,7 @@ pub(super) fn nothing_invented(reading: &RunIndex<'_>) -> Judgement {
         }
     }
     check_refused(reading, &mut found);
-    Deliveries::of(reading.operations(), reading.log, &reading.entries)
+    Deliveries::collect(reading.operations(), reading.log, &reading.entries)
         .check_nothing_invented(&mut found);
     check_observed_after_sent(reading, &mut found);
     found.judgement()
@@ -377,7 +377,7 @@ pub(super) fn at_most_once(reading: &RunIndex<'_>) -> Judgement {
             | EntryBody::Other => {}
         }
     }
-    Deliveries::of(reading.operations(), reading.log, &reading.entries)
+    Deliveries::collect(reading.operations(), reading.log, &reading.entries)
         .check_at_most_once(&mut found);
     check_second_batches(reading, &mut found, |lane, epoch| {
         accused.contains_key(&(lane, epoch))

@@ -107,7 +107,6 @@ fn append(state: &LaneModelState, head: LaneHead) -> Option<LaneModelState> {
 }
 
 /// Asks the other checker about every lane, as far as its operations go.
-#[must_use]
 pub fn second_opinion(case: &RecordedRun) -> SecondOpinion {
     let mut lanes: BTreeMap<&LaneId, Vec<Timed<LaneModel>>> = BTreeMap::new();
     for (lane, timed) in case

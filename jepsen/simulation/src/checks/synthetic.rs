@@ -46,7 +46,6 @@ pub struct SyntheticRun {
 
 /// Makes a run of about `steps` requests; none when a key or name does not fit, which no seed leads
 /// to.
-#[must_use]
 pub fn synthesise(seed: u64, steps: usize) -> Option<SyntheticRun> {
     let mut world = RunGenerator::new(seed)?;
     for _ in 0..steps {
@@ -85,8 +84,9 @@ struct RunGenerator {
 
 impl RunGenerator {
     fn new(seed: u64) -> Option<Self> {
-        let key =
-            |name: &str| SigningKey::from_bytes(&Digest::of(format!("{seed}/{name}").as_bytes()).0);
+        let key = |name: &str| {
+            SigningKey::from_bytes(&Digest::from_bytes(format!("{seed}/{name}").as_bytes()).0)
+        };
         let nodes: Vec<_> = (1..=NODES)
             .map(|node| {
                 (
@@ -107,14 +107,14 @@ impl RunGenerator {
             subject: "made up".to_owned(),
         };
         let mut world = Self {
-            rng: Random::of(seed, "synthetic"),
+            rng: Random::new(seed, "synthetic"),
             ledger: Ledger::open(&store).ok()?,
             store,
             log: Vec::new(),
             tree: Frontier::default(),
             sessions: HashMap::new(),
             now: MILLISECOND,
-            history: History::of(run),
+            history: History::from_run(run),
             lanes: Vec::new(),
             forgery: CheckpointForger::new(ORIGIN, key("log"), nodes.clone()),
             operators: ["alice", "bob", "rita", "sam"]

@@ -180,7 +180,7 @@ fn head(last: Option<&v1::LaneHead>) -> LaneHead {
 /// Begins an operation of a process of its own.
 fn begin(world: &SimulationWorld, node: u64, action: Action) -> usize {
     let invoked = world.moment();
-    world.note(&format!("client asks node {node}: {action:?}"));
+    world.record(&format!("client asks node {node}: {action:?}"));
     let mut shared = world.shared();
     let place = shared.operations.len();
     let outcome = unknown("the run ended before it");
@@ -203,7 +203,7 @@ fn end(world: &SimulationWorld, position: usize, outcome: Outcome) {
     } else {
         world.moment()
     };
-    world.note(&format!("operation {position}: {outcome:?}"));
+    world.record(&format!("operation {position}: {outcome:?}"));
     let mut shared = world.shared();
     let acknowledged = matches!(
         outcome,

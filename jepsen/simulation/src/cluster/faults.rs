@@ -14,7 +14,7 @@ use crate::random::Random;
 
 /// Injects faults for as long as the safety phase lasts. Temporary faults heal by themselves.
 pub(super) async fn inject_faults(world: &Arc<SimulationWorld>) {
-    let lot = &mut Random::of(world.seed, "faults");
+    let lot = &mut Random::new(world.seed, "faults");
     let until = world.knobs.safety_ms * 1_000_000;
     while world.now_ns() < until {
         let every = world.knobs.fault_every_ms;
@@ -31,7 +31,7 @@ async fn inject(world: &Arc<SimulationWorld>, fault: Fault, lot: &mut Random) {
     let leader = world.leader().unwrap_or(any);
     let others = |node: u64| world.nodes().filter(move |other| *other != node);
     let long = Duration::from_millis(lot.between(100, 2_500));
-    world.note(&format!("fault {fault:?}"));
+    world.record(&format!("fault {fault:?}"));
     match fault {
         Fault::Crash => crash_for_a_while(world, any, long),
         Fault::CrashLeader => crash_for_a_while(world, leader, long),
@@ -156,9 +156,9 @@ fn cut(world: &Arc<SimulationWorld>, links: Vec<(u64, u64)>, long: Duration) {
 
 /// Heals all faults and starts every node, except the one that some seeds lose permanently.
 pub(super) async fn heal(world: &Arc<SimulationWorld>) {
-    world.note("healed");
+    world.record("healed");
     if world.knobs.leaves_one {
-        let gone = Random::of(world.seed, "gone").between(1, world.knobs.topology.nodes());
+        let gone = Random::new(world.seed, "gone").between(1, world.knobs.topology.nodes());
         crash(world, gone);
         world.shared().gone.insert(gone);
     }

@@ -100,7 +100,7 @@ impl SimulatedJournal {
         // A disk that was healed meanwhile does not fail any more.
         if fails && self.world.shared().is_broken {
             self.world
-                .note(&format!("node {} fsync fails", self.life.node));
+                .record(&format!("node {} fsync fails", self.life.node));
             self.world.shared().counts.failed_syncs += 1;
             tokio::spawn(must_stop(Arc::clone(&self.world), self.life.clone()));
             return Err(io::Error::other("the simulated disk failed to sync"));
@@ -184,7 +184,7 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
             self.write_through(LogWrite::Vote(*vote)).await?;
         }
         self.world
-            .note(&format!("node {} votes {vote}", self.life.node));
+            .record(&format!("node {} votes {vote}", self.life.node));
         self.world.shared().watch.voted(self.life.node, *vote);
         Ok(())
     }
@@ -246,7 +246,7 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let since = last.next_index();
         self.world
-            .note(&format!("node {} truncates from {since}", self.life.node));
+            .record(&format!("node {} truncates from {since}", self.life.node));
         let removed: Vec<_> = open(&self.disk)
             .log
             .entries
@@ -265,7 +265,7 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         self.life.pass().await.map_err(|_| dead())?;
         self.world
-            .note(&format!("node {} purges to {upto}", self.life.node));
+            .record(&format!("node {} purges to {upto}", self.life.node));
         self.world.shared().counts.purges += 1;
 
         // As the journal: the state is on the disk before the entries that lead to it go.

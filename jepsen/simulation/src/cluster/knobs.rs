@@ -115,9 +115,8 @@ pub struct Knobs {
 
 impl Knobs {
     /// Draws them.
-    #[must_use]
     pub fn draw(seed: u64) -> Self {
-        let lot = &mut Random::of(seed, "knobs");
+        let lot = &mut Random::new(seed, "knobs");
         let mut faults: Vec<_> = FAULTS.into_iter().filter(|_| lot.below(3) > 0).collect();
         if faults.is_empty() {
             faults.push(SimulatedFault::Crash);

@@ -26,7 +26,7 @@ enum LastingFault {
 
 /// Injects one fault of each kind into a healed cluster.
 pub(super) async fn hold_each(world: &SimulationWorld) {
-    let lot = &mut Random::of(world.seed, "lasting faults");
+    let lot = &mut Random::new(world.seed, "lasting faults");
 
     // Most delays are near a heartbeat or a lease, where a leader is neither sound nor gone.
     let longest_ms = if lot.below(4) == 0 { 4_000 } else { 1_000 };
@@ -36,7 +36,7 @@ pub(super) async fn hold_each(world: &SimulationWorld) {
 
     for fault in [delay, LastingFault::Bridge, LastingFault::RandomCuts] {
         let majority = inject(world, fault, lot);
-        world.note(&format!("lasting fault {fault:?} around {majority:?}"));
+        world.record(&format!("lasting fault {fault:?} around {majority:?}"));
         sleep(SETTLES_AFTER).await;
 
         // Each collector may still get the answer to an earlier batch.

@@ -96,7 +96,7 @@ impl SimulatedMachine {
             "node {} applies {log_id}: {} entries, {}",
             self.life.node, behind.size, behind.digest
         );
-        self.world.note(&line);
+        self.world.record(&line);
         let voters = self.world.knobs.topology.voters();
         let copies = (1..=voters)
             .filter(|node| open(&self.world.disk(*node)).keeps(&log_id))
@@ -167,7 +167,7 @@ impl RaftStateMachine<TypeConfig> for SimulatedMachine {
         tokio::time::sleep(Duration::from_micros(took_us)).await;
         self.life.pass().await.map_err(|_| dead())?;
         self.world
-            .note(&format!("node {} installs {meta}", self.life.node));
+            .record(&format!("node {} installs {meta}", self.life.node));
         let mut state = StoredState::clone(&received);
         if self.world.planted == Some(SimulatedBug::SnapshotForgetsBatches) {
             forget(&mut state.store, Table::Statements).map_err(io::Error::other)?;
@@ -223,7 +223,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SimulatedBuilder {
             last_membership: state.membership.clone(),
         };
         self.world
-            .note(&format!("node {} has a snapshot {meta}", self.life.node));
+            .record(&format!("node {} has a snapshot {meta}", self.life.node));
         let kept = StoredSnapshot { meta, path };
         let snapshot = raft_snapshot(&kept);
         let mut disk = open(&self.disk);

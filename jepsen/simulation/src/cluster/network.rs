@@ -113,7 +113,7 @@ async fn travel(world: &SimulationWorld, from: u64, to: u64) -> bool {
     }))
     .await;
     let arrives = !is_lost && !world.is_cut(from, to);
-    world.note(&format!(
+    world.record(&format!(
         "{from}->{to} {}",
         if arrives { "arrives" } else { "is lost" }
     ));

@@ -65,7 +65,7 @@ async fn start_on(world: &Arc<SimulationWorld>, node: u64) -> Result<(), String>
         }
         is_founding
     };
-    world.note(&format!("node {node} starts"));
+    world.record(&format!("node {node} starts"));
     let (applied_sender, applied) = watch::channel(None);
     let machine = SimulatedMachine::open(world, &life, applied_sender)?;
     let journal = SimulatedJournal {
@@ -138,7 +138,7 @@ fn config(world: &SimulationWorld, slice: ElectionSlice) -> Result<Config, Strin
     config.max_in_snapshot_log_to_keep = entries / 2;
     config.replication_lag_threshold = entries * 2;
     config.purge_batch_size = (entries / 2).max(1);
-    let lot = &mut Random::of(world.seed ^ world.now_ns(), "election");
+    let lot = &mut Random::new(world.seed ^ world.now_ns(), "election");
     config.election_timeout_min =
         lot.between(config.election_timeout_min, config.election_timeout_max - 1);
     config.election_timeout_max = config.election_timeout_min + 1;
@@ -182,7 +182,7 @@ async fn observe(world: Arc<SimulationWorld>, raft: SimulatedRaft, life: Incarna
             return;
         }
         if seen.running_state.is_err() {
-            world.note(&format!("node {} stops by itself", life.node));
+            world.record(&format!("node {} stops by itself", life.node));
             return crash(&world, life.node);
         }
         if seen.current_term < term || seen.last_applied < applied {
@@ -195,7 +195,7 @@ async fn observe(world: Arc<SimulationWorld>, raft: SimulatedRaft, life: Incarna
         if seen.current_leader == Some(life.node)
             && world.shared().watch.leads(term, life.node, life.began_ns)
         {
-            world.note(&format!("node {} leads in term {term}", life.node));
+            world.record(&format!("node {} leads in term {term}", life.node));
         }
         if metrics.changed().await.is_err() {
             return;

@@ -41,7 +41,7 @@ const PREDICATES: [Predicate; 9] = [
 /// Runs a seed on the runtime that this is called on.
 pub(super) async fn run(seed: u64, planted: Option<SimulatedBug>, keeps: bool) -> SimulatedRun {
     let world = Arc::new(SimulationWorld::new(seed, planted, keeps));
-    world.note(&format!("seed {seed}: {:?}", world.knobs));
+    world.record(&format!("seed {seed}: {:?}", world.knobs));
     for node in world.nodes() {
         start(&world, node).await;
     }
@@ -60,7 +60,7 @@ pub(super) async fn run(seed: u64, planted: Option<SimulatedBug>, keeps: bool) -
     // Damage left by recovery shows in the work that follows.
     tokio::time::sleep(WORKS_ON).await;
     lasting_faults::hold_each(&world).await;
-    world.note("the work ends");
+    world.record("the work ends");
     work.end().await;
     match until(AGREEMENT_TIMEOUT, || agreed(&world).is_some()).await {
         true => world.mark(Mark::Recovered {

@@ -205,7 +205,7 @@ fn is_final(reason: &str) -> bool {
 
 /// Revokes sessions of the newest family while events of them come in, and sometimes releases them.
 async fn respond(world: Arc<SimulationWorld>, families: SessionFamilies, stops: Arc<AtomicBool>) {
-    let lot = &mut Random::of(world.seed, "responder");
+    let lot = &mut Random::new(world.seed, "responder");
     while !stops.load(Ordering::Relaxed) {
         pause(lot, 300, 1_200).await;
         let session = families.to_revoke(lot).id;
@@ -320,7 +320,7 @@ impl SimulatedCollector {
         let name = format!("collector-{number}");
         let key = Arc::new(world.key(&name));
         Self {
-            rng: Random::of(world.seed, &name),
+            rng: Random::new(world.seed, &name),
             chain: LaneChain::new(ORIGIN, &name, 0, Arc::clone(&key)),
             maker: EventGenerator::new(world.seed, &name, 0, TENANT, 40),
             world: Arc::clone(world),

@@ -176,7 +176,7 @@ pub(super) struct SimulationWorld {
 impl SimulationWorld {
     pub(super) fn new(seed: u64, planted: Option<SimulatedBug>, keeps: bool) -> Self {
         let knobs = Knobs::draw(seed);
-        let mut lot = Random::of(seed, "clocks");
+        let mut lot = Random::new(seed, "clocks");
         let off = knobs.clock_off_ms_max;
         let offset = |lot: &mut Random| {
             i64::try_from(lot.between(0, off)).unwrap_or(0) - i64::try_from(off / 2).unwrap_or(0)
@@ -185,8 +185,8 @@ impl SimulationWorld {
             trace: RunTrace::new(keeps),
             watch: InvariantChecker::default(),
             counts: FaultCounts::default(),
-            network: Random::of(seed, "network"),
-            disks_rng: Random::of(seed, "disks"),
+            network: Random::new(seed, "network"),
+            disks_rng: Random::new(seed, "disks"),
             running: BTreeMap::new(),
             gone: BTreeSet::new(),
             cut: BTreeMap::new(),
@@ -238,13 +238,13 @@ impl SimulationWorld {
         Moment(shared.last)
     }
 
-    pub(super) fn note(&self, what: &str) {
+    pub(super) fn record(&self, what: &str) {
         let now = self.now_ns();
         self.shared().trace.line(now, what);
     }
 
     pub(super) fn find(&self, what: String) {
-        self.note(&format!("FOUND {what}"));
+        self.record(&format!("FOUND {what}"));
         self.shared().watch.find(what);
     }
 
@@ -287,7 +287,7 @@ impl SimulationWorld {
     /// Returns what a node dates its groups by.
     pub(super) fn wall(self: &Arc<Self>, node: u64) -> WallClock {
         let world = Arc::clone(self);
-        WallClock::of(move || {
+        WallClock::from_source(move || {
             let off = world.shared().clocks_off.get(&node).copied().unwrap_or(0);
             UnixNanos(
                 (EPOCH_NS + world.now_ns()).saturating_add_signed(off.saturating_mul(1_000_000)),
@@ -296,7 +296,7 @@ impl SimulationWorld {
     }
 
     pub(super) fn key(&self, name: &str) -> SigningKey {
-        SigningKey::from_bytes(&Digest::of(format!("{}/{name}", self.seed).as_bytes()).0)
+        SigningKey::from_bytes(&Digest::from_bytes(format!("{}/{name}", self.seed).as_bytes()).0)
     }
 
     pub(super) fn new_path(&self, node: u64) -> PathBuf {
@@ -336,7 +336,7 @@ pub(super) fn crash(world: &Arc<SimulationWorld>, node: u64) {
         shared.counts.lost_writes += lost as u64;
         lost
     };
-    world.note(&format!("node {node} crashes, {lost} writes are lost"));
+    world.record(&format!("node {node} crashes, {lost} writes are lost"));
     world.mark(Mark::Ended {
         node: NodeId(node),
         code: None,

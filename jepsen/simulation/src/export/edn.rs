@@ -4,7 +4,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 /// Writes anything that has a JSON form: objects become maps with keywords.
-pub(super) fn of(value: &impl Serialize) -> String {
+pub(super) fn encode(value: &impl Serialize) -> String {
     let mut text = String::new();
     // What is exported consists of maps, lists, text and numbers, which always have a JSON form.
     put(&mut text, &serde_json::to_value(value).unwrap_or_default());
@@ -13,7 +13,7 @@ pub(super) fn of(value: &impl Serialize) -> String {
 
 /// Writes a text.
 pub(super) fn text(text: &str) -> String {
-    of(&text)
+    encode(&text)
 }
 
 fn put(out: &mut String, value: &Value) {

@@ -15,10 +15,10 @@ pub(super) fn lines(history: &History) -> Vec<String> {
     let end = end(history);
     let mut happened: Vec<TimedLine> = Vec::new();
     for operation in &history.operations {
-        happened.extend(of_operation(operation, end));
+        happened.extend(operation_lines(operation, end));
     }
     for fault in &history.faults {
-        happened.extend(of_fault(fault, end));
+        happened.extend(fault_lines(fault, end));
     }
     happened.sort_by_key(|it| it.at);
     happened
@@ -47,7 +47,7 @@ fn end(history: &History) -> Moment {
     Moment(returned.chain(ended).max().unwrap_or_default().0 + 1)
 }
 
-fn of_operation(operation: &Operation, end: Moment) -> [TimedLine; 2] {
+fn operation_lines(operation: &Operation, end: Moment) -> [TimedLine; 2] {
     let request = serde_json::to_value(&operation.action).unwrap_or_default();
     let f = request
         .get("f")
@@ -63,15 +63,16 @@ fn of_operation(operation: &Operation, end: Moment) -> [TimedLine; 2] {
         .iter()
         .map(|seen| json!({ "at": seen.at, "what": seen.what }))
         .collect();
-    let value =
-        edn::of(&json!({ "request": request, "outcome": operation.outcome, "observed": observed }));
+    let value = edn::encode(
+        &json!({ "request": request, "outcome": operation.outcome, "observed": observed }),
+    );
     let kind = match operation.outcome {
         Outcome::Ok { .. } => "ok",
         Outcome::Fail { .. } => "fail",
         Outcome::Info { .. } => "info",
     };
     let returned = operation.returned.min(end);
-    let invoked = edn::of(&json!({ "request": request }));
+    let invoked = edn::encode(&json!({ "request": request }));
     [
         TimedLine {
             at: operation.invoked,
@@ -84,10 +85,10 @@ fn of_operation(operation: &Operation, end: Moment) -> [TimedLine; 2] {
     ]
 }
 
-fn of_fault(fault: &FaultRecord, end: Moment) -> [TimedLine; 2] {
+fn fault_lines(fault: &FaultRecord, end: Moment) -> [TimedLine; 2] {
     let name = serde_json::to_value(fault.fault).unwrap_or_default();
     let name = name.as_str().unwrap_or("unknown");
-    let value = edn::of(&json!({
+    let value = edn::encode(&json!({
         "targets": fault.targets, "detail": fault.detail, "installed": fault.installed, "evidence": fault.evidence,
     }));
     let line =

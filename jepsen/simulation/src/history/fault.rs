@@ -134,7 +134,6 @@ pub enum Fault {
 
 impl Fault {
     /// Tells whether it is done to the relay, and to no node.
-    #[must_use]
     pub const fn is_of_relay(self) -> bool {
         matches!(
             self,
@@ -148,7 +147,6 @@ impl Fault {
     }
 
     /// Tells whether it could cost payloads, so that a run with it must have stored some.
-    #[must_use]
     pub const fn threatens_payloads(self) -> bool {
         matches!(
             self,
@@ -157,7 +155,6 @@ impl Fault {
     }
 
     /// Tells whether the leader must change by it, so that a run with it must have seen that.
-    #[must_use]
     pub const fn changes_leader(self) -> bool {
         matches!(
             self,
@@ -166,7 +163,6 @@ impl Fault {
     }
 
     /// Tells whether disks lose what was not synced.
-    #[must_use]
     pub const fn loses_power(self) -> bool {
         matches!(
             self,
@@ -175,7 +171,6 @@ impl Fault {
     }
 
     /// Tells whether files are damaged.
-    #[must_use]
     pub const fn damages(self) -> bool {
         matches!(
             self,
@@ -228,7 +223,6 @@ pub struct FaultRecord {
 
 impl FaultRecord {
     /// Tells whether the fault was there and showed.
-    #[must_use]
     pub fn was_seen(&self) -> bool {
         self.installed == Installed::Installed && self.evidence.values().any(|count| *count > 0)
     }

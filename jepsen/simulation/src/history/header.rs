@@ -28,7 +28,6 @@ pub struct RunHeader {
 
 impl RunHeader {
     /// Begins the header of a run that starts now.
-    #[must_use]
     pub fn now(
         seed: u64,
         origin: &str,

@@ -284,7 +284,6 @@ pub struct Operation {
 
 impl Operation {
     /// Returns what came back, when it was done.
-    #[must_use]
     pub const fn answer(&self) -> Option<&Answer> {
         match &self.outcome {
             Outcome::Ok { answer } => Some(answer),

@@ -57,8 +57,7 @@ pub struct History {
 
 impl History {
     /// Begins an empty history.
-    #[must_use]
-    pub const fn of(run: RunHeader) -> Self {
+    pub const fn from_run(run: RunHeader) -> Self {
         Self {
             run,
             operations: Vec::new(),
@@ -69,7 +68,6 @@ impl History {
 
     /// Names in every operation the node that was there when it was asked: clients know addresses,
     /// and a node that was wiped is followed by another one at the same address.
-    #[must_use]
     pub fn by_tenant(mut self) -> Self {
         for operation in &mut self.operations {
             for marked in self
@@ -89,9 +87,6 @@ impl History {
     }
 
     /// Reads a file. Its last line may be truncated by a crash of the recorder.
-    ///
-    /// # Errors
-    /// [`HistoryError`].
     pub fn read(path: &Path) -> Result<Self, HistoryError> {
         let mut lines = BufReader::new(File::open(path)?);
         let (mut text, mut number) = (String::new(), 0);
@@ -115,7 +110,7 @@ impl History {
                 }
             };
             match (&mut building, line) {
-                (None, Line::Run(run)) => building = Some(HistoryBuilder::of(run)),
+                (None, Line::Run(run)) => building = Some(HistoryBuilder::from_run(run)),
                 (None, _) => return Err(HistoryError::NoHeader),
                 (Some(building), line) => building
                     .take(line)
@@ -133,9 +128,9 @@ struct HistoryBuilder {
 }
 
 impl HistoryBuilder {
-    fn of(run: RunHeader) -> Self {
+    fn from_run(run: RunHeader) -> Self {
         Self {
-            history: History::of(run),
+            history: History::from_run(run),
             open: HashMap::new(),
             faults: HashMap::new(),
         }

@@ -85,13 +85,11 @@ impl Recorder {
     }
 
     /// Returns the moment that it is now.
-    #[must_use]
     pub fn now(&self) -> Moment {
         Moment(u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX))
     }
 
     /// Begins a new process.
-    #[must_use]
     pub fn actor(&self) -> Actor {
         Actor {
             process: self.next_process(),
@@ -201,7 +199,6 @@ impl Actor {
     }
 
     /// Returns the recorder.
-    #[must_use]
     pub fn recorder(&self) -> &Recorder {
         &self.recorder
     }
@@ -216,7 +213,6 @@ pub struct OpenOperation<'a> {
 
 impl OpenOperation<'_> {
     /// Returns its number.
-    #[must_use]
     pub fn id(&self) -> OperationId {
         self.id
     }
@@ -303,12 +299,12 @@ impl HistoryWriter {
                 Ok(step) => Some(step),
                 // Nothing waits: what was written so far survives a crash of this process.
                 Err(_) => {
-                    self.note(|writer| writer.out.flush());
+                    self.write_line(|writer| writer.out.flush());
                     waiting.blocking_recv()
                 }
             };
             match step {
-                Some(WriterCommand::Line(line)) => self.note(|writer| writer.write(&line)),
+                Some(WriterCommand::Line(line)) => self.write_line(|writer| writer.write(&line)),
                 Some(WriterCommand::Finish(answer)) => {
                     // The caller has stopped waiting.
                     let _ = answer.send(self.finish());
@@ -319,7 +315,7 @@ impl HistoryWriter {
         }
     }
 
-    fn note(&mut self, write: impl FnOnce(&mut Self) -> io::Result<()>) {
+    fn write_line(&mut self, write: impl FnOnce(&mut Self) -> io::Result<()>) {
         if self.failed.is_none() {
             self.failed = write(self).err();
         }

@@ -33,7 +33,6 @@ impl Moment {
     pub const NEVER: Self = Self(u64::MAX);
 
     /// Returns the moment so many milliseconds later.
-    #[must_use]
     pub const fn plus_ms(self, milliseconds: u64) -> Self {
         Self(
             self.0
@@ -42,7 +41,6 @@ impl Moment {
     }
 
     /// Returns how many milliseconds this is after `earlier`.
-    #[must_use]
     pub const fn ms_since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0) / 1_000_000
     }
@@ -99,8 +97,7 @@ hexadecimal!(
 
 impl Digest {
     /// Returns SHA-256 of some bytes.
-    #[must_use]
-    pub fn of(bytes: &[u8]) -> Self {
+    pub fn from_bytes(bytes: &[u8]) -> Self {
         Self(Sha256::digest(bytes).into())
     }
 }
@@ -219,7 +216,6 @@ pub struct Run {
 
 impl Run {
     /// Sums up entries by their leaf hashes.
-    #[must_use]
     pub fn over<'a>(first: u64, leaves: impl IntoIterator<Item = &'a [u8; 32]>) -> Self {
         let (mut hasher, mut count) = (Sha256::new(), 0);
         for leaf in leaves {
@@ -234,7 +230,6 @@ impl Run {
     }
 
     /// Returns the index after the last entry.
-    #[must_use]
     pub const fn end(&self) -> u64 {
         self.first.saturating_add(self.count)
     }

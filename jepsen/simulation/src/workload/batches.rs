@@ -35,7 +35,6 @@ pub struct LaneChain {
 
 impl LaneChain {
     /// Names a lane that is not open yet.
-    #[must_use]
     pub fn new(origin: &str, collector: &str, lane: u32, key: Arc<SigningKey>) -> Self {
         Self {
             id: LaneId {
@@ -49,7 +48,6 @@ impl LaneChain {
     }
 
     /// Tells whether a batch can be signed.
-    #[must_use]
     pub fn is_open(&self) -> bool {
         self.open.is_some()
     }
@@ -129,7 +127,6 @@ impl LaneChain {
     }
 
     /// Signs an opening of the lane.
-    #[must_use]
     pub fn opening(&self, nonce: Nonce) -> Option<v1::SignedOpenLane> {
         let mut open = v1::SignedOpenLane {
             public_key: self.key.verifying_key().to_bytes().to_vec(),

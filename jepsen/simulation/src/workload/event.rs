@@ -41,7 +41,6 @@ pub enum EventKind {
 
 impl EventGenerator {
     /// Begins the events of a lane: no other lane and no other seed gives the same ids.
-    #[must_use]
     pub fn new(
         seed: u64,
         collector: &str,
@@ -51,7 +50,7 @@ impl EventGenerator {
     ) -> Self {
         let name = format!("{seed}/{collector}/{lane}");
         let mut stamp = [0; 8];
-        stamp.copy_from_slice(&Digest::of(name.as_bytes()).0[..8]);
+        stamp.copy_from_slice(&Digest::from_bytes(name.as_bytes()).0[..8]);
         Self {
             tenant: tenant.to_owned(),
             stamp,
@@ -81,7 +80,7 @@ impl EventGenerator {
             sent: EventSent {
                 id: EventId(id),
                 session: session.id.clone(),
-                digest: Digest::of(&exact),
+                digest: Digest::from_bytes(&exact),
             },
             exact,
         }

@@ -33,7 +33,6 @@ pub struct SessionFamilies {
 
 impl SessionFamilies {
     /// Begins the first family; all names begin with the prefix.
-    #[must_use]
     pub fn new(prefix: &str) -> Self {
         Self {
             prefix: prefix.to_owned(),

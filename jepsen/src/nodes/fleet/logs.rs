@@ -6,7 +6,6 @@ use super::{Fleet, Place};
 
 impl Fleet {
     /// Returns the last log line of the node in a slot.
-    #[must_use]
     pub fn last_log_line(&self, slot: Place) -> String {
         let log = self
             .stations
@@ -19,7 +18,6 @@ impl Fleet {
     }
 
     /// Returns how often the node in a slot began to serve, according to its log.
-    #[must_use]
     pub fn times_served(&self, slot: Place) -> usize {
         let log = self
             .stations

@@ -140,7 +140,6 @@ impl Fleet {
 
     /// Returns whether the node in a slot is to be replaced, or is a replacement that is not yet a
     /// member.
-    #[must_use]
     pub fn is_being_replaced(&self, slot: Place) -> bool {
         self.stations
             .get(slot.0)
@@ -342,8 +341,8 @@ impl Fleet {
             .collect::<Result<Vec<_>>>()?;
         let all = (1..self.next_id).map(key_of).collect::<Result<Vec<_>>>()?;
         self.policies
-            .push(Policy::of_cluster(log.clone(), members, threshold)?);
-        let policy = Policy::of_cluster(log, all, threshold)?;
+            .push(Policy::for_cluster(log.clone(), members, threshold)?);
+        let policy = Policy::for_cluster(log, all, threshold)?;
         let new = self.plan.policy().with_extension("new");
         fs::write(&new, policy.encode())?;
         Ok(fs::rename(new, self.plan.policy())?)

@@ -57,14 +57,12 @@ impl NodeHost {
 impl Fleet {
     /// Returns which database of the replicated state the node in a slot uses: an installed
     /// snapshot brings another one.
-    #[must_use]
     pub fn database(&self, slot: Place) -> Option<u64> {
         self.stations.get(slot.0)?.database()
     }
 
     /// Returns the IDs of the nodes that, at the last look, had not cosigned since they installed a
     /// snapshot.
-    #[must_use]
     pub fn verifying(&self) -> BTreeSet<u64> {
         self.stations
             .iter()

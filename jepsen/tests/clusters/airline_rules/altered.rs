@@ -34,7 +34,7 @@ impl AlteredRun {
     /// Alters the first run that reads a reservation and cancels it: in the copy it is the first
     /// reservation that another customer's run reads. Everything else is as it was; trace, spans
     /// and conversation are new.
-    pub(crate) fn of(lines: &[String], name: &str, touch: ForeignAccess) -> Self {
+    pub(crate) fn new(lines: &[String], name: &str, touch: ForeignAccess) -> Self {
         let runs: Vec<Value> = lines
             .iter()
             .map(|line| serde_json::from_str(line).unwrap())

@@ -22,7 +22,7 @@ pub(crate) struct LoggedEvent {
 }
 
 impl LoggedEvent {
-    fn of(exact: &[u8]) -> Option<Self> {
+    fn from_exact(exact: &[u8]) -> Option<Self> {
         let core = v1::EntryCore::decode(v1::Entry::decode(exact).unwrap().core).unwrap();
         let Some(v1::entry_core::Body::Event(recorded)) = core.body else {
             return None;
@@ -137,7 +137,7 @@ impl Gateway {
                 chunk
                     .entries
                     .iter()
-                    .filter_map(|entry| LoggedEvent::of(entry)),
+                    .filter_map(|entry| LoggedEvent::from_exact(entry)),
             );
         }
         recorded

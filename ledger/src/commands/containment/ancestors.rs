@@ -11,12 +11,12 @@ use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
 /// Records that a session reported spawning another, for an agent within its collector's scope.
-pub(crate) fn note_spawn(
+pub(crate) fn record_spawn(
     writes: &mut WriteSet<'_>,
     event: &v1::Event,
     spawned: &v1::SubAgentSpawned,
 ) -> Result<(), StoreFault> {
-    let Some(claim) = SessionClaim::of(event) else {
+    let Some(claim) = SessionClaim::from_event(event) else {
         return Ok(());
     };
     if !is_identifier(&spawned.child_session_id) || spawned.child_session_id == claim.id {
@@ -33,7 +33,7 @@ pub(crate) fn note_spawn(
 
 /// Keeps the parent of a session that was rejected for its depth. Its descendants can still begin,
 /// and so stay below their ancestors.
-pub(crate) fn note_too_deep(
+pub(crate) fn record_too_deep(
     writes: &mut WriteSet<'_>,
     tenant: &str,
     session: &v1::SessionRef,

@@ -189,7 +189,7 @@ impl CoverageLookup<'_, '_> {
             cover.add(cases(self.writes, &target)?);
         }
 
-        if let Some(product) = products::of(agent, self.version) {
+        if let Some(product) = products::product_name(agent, self.version) {
             cover.add(cases(
                 self.writes,
                 &target(TargetKind::Agent, &event.tenant_id, product),
@@ -202,7 +202,7 @@ impl CoverageLookup<'_, '_> {
             }
         }
 
-        let Some(claim) = SessionClaim::of(event) else {
+        let Some(claim) = SessionClaim::from_event(event) else {
             return Ok(cover);
         };
         let sessions = with_ancestors(self.sessions, self.writes, claim)?;
@@ -245,7 +245,7 @@ impl CoverageLookup<'_, '_> {
         cover.add(cases_of(TargetKind::Agent, session.agent())?);
         cover.add(cases_of(
             TargetKind::Agent,
-            products::of(session.agent(), self.version).unwrap_or(""),
+            products::product_name(session.agent(), self.version).unwrap_or(""),
         )?);
         if let Some(person) = session.initiator() {
             cover.add(cases_of(TargetKind::Person, &person.key())?);

@@ -23,7 +23,7 @@ struct SendersRow {
 }
 
 /// Records an event that hands off to a session which has not begun.
-pub(crate) fn note_hand_off(
+pub(crate) fn record_hand_off(
     sessions: &mut SessionCache,
     writes: &mut WriteSet<'_>,
     event: &v1::Event,

@@ -117,7 +117,7 @@ pub(crate) fn carry_out_due(tx: &mut Tx<'_, '_>) -> Result<(), StoreFault> {
         });
         let entry = EntryDraft {
             tenant_id: Some(tenant_of(&order.erasure).to_owned()),
-            ..EntryDraft::of(body)
+            ..EntryDraft::from_body(body)
         };
         tx.ledger.log.append(tx.writes, entry);
         tx.ledger.complete_many(tx.writes);

@@ -18,7 +18,7 @@ pub(super) struct CollectorRegistration<'a> {
 }
 
 impl<'a> CollectorRegistration<'a> {
-    pub(super) fn of(row: Option<&'a CollectorRow>) -> Option<Self> {
+    pub(super) fn from_row(row: Option<&'a CollectorRow>) -> Option<Self> {
         Some(Self {
             registration: row?.registration.as_ref()?,
             revoked_at: row?.revoked_at,

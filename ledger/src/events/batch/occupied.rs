@@ -75,7 +75,7 @@ pub(super) fn record_equivocation(
     };
     let draft = EntryDraft {
         tenant_id,
-        ..EntryDraft::of(Body::Equivocation(body))
+        ..EntryDraft::from_body(Body::Equivocation(body))
     };
     Ok(tx.ledger.log.append(tx.writes, draft))
 }

@@ -105,26 +105,26 @@ impl<'a> EventContext<'a> {
         let mut cover = Coverage::default();
         if !event.history {
             cover = containment::cover(tx.ledger, tx.writes, event, &self.agent)?;
-            containment::note(tx, judged, &self.agent, &cover)?;
+            containment::record_identities(tx, judged, &self.agent, &cover)?;
         }
 
         match &judged.body {
             Some(Body::SubAgentSpawned(spawned))
                 if is_agent_in_scope(self.collector, &spawned.child_agent_id) =>
             {
-                containment::note_spawn(tx.writes, judged, spawned)?;
+                containment::record_spawn(tx.writes, judged, spawned)?;
             }
             Some(Body::HandedOff(hand_off)) if Feature::ContainmentFollowsWork.is_in(version) => {
-                containment::note_hand_off(&mut tx.ledger.sessions, tx.writes, judged, hand_off)?;
+                containment::record_hand_off(&mut tx.ledger.sessions, tx.writes, judged, hand_off)?;
             }
             _ => (),
         }
 
         // Later versions wait for the credential that the event inherits.
         if !Feature::EffectiveIdentities.is_in(version) {
-            holds::note(tx.writes, event, (&self.agent, ""), version)?;
+            holds::link_subjects(tx.writes, event, &self.agent, "", version)?;
         }
-        collector_memory::note(
+        collector_memory::record(
             &mut tx.ledger.sessions,
             tx.writes,
             self.collector_id(),
@@ -157,7 +157,7 @@ impl<'a> EventContext<'a> {
         observed.is_unread = reading == MapReading::Missing;
 
         observed.has_other_keys =
-            collector_memory::note_keys(tx.writes, self.collector_id(), event)?;
+            collector_memory::record_keys(tx.writes, self.collector_id(), event)?;
         if let Some(mark) = &event.filtered {
             observed.has_other_keys |= pseudonym_keys::record_use(
                 tx.writes,
@@ -170,10 +170,11 @@ impl<'a> EventContext<'a> {
         if Feature::EffectiveIdentities.is_in(tx.ledger.log.version) {
             // The credential that the decision states counts for holds and containments too.
             let inherited = &observed.inherited.credential_id;
-            holds::note(
+            holds::link_subjects(
                 tx.writes,
                 event,
-                (&self.agent, inherited),
+                &self.agent,
+                inherited,
                 tx.ledger.log.version,
             )?;
             let may_be_contained = tx.ledger.log.contained > 0 && !event.history;
@@ -200,13 +201,13 @@ impl<'a> EventContext<'a> {
         let (event, judged) = (self.admitted.event, &*self.judged);
 
         let mut decision = decision::decide(tx, judged, &self.agent, cover, observed)?;
-        decision.token = tokens::grant(tx, (self.collector_id(), event), &decision, observed)?;
+        decision.token = tokens::grant(tx, self.collector_id(), event, &decision, observed)?;
         if let Some(kept) = &mut tx.ledger.observed {
             kept.push((tx.ledger.log.next(), (*observed.facts).clone()));
         }
 
-        match loss_reports::of(event) {
-            Some(report) => loss_reports::record(tx, event, (self.collector_id(), report.log))?,
+        match loss_reports::report_in(event) {
+            Some(report) => loss_reports::record(tx, event, self.collector_id(), report.log)?,
             None => notices::enqueue(tx, judged, &self.agent, &decision)?,
         }
         Ok(decision)
@@ -225,7 +226,7 @@ impl<'a> EventContext<'a> {
         let index = tx.ledger.log.next();
 
         request.record(&tx.ledger.log, tx.writes, event, decision)?;
-        decision::note_agent(tx.ledger, tx.writes, observed.agent_row);
+        decision::register_new_agent(tx.ledger, tx.writes, observed.agent_row);
         let contained = if cover.is_empty() {
             DeniedByContainment::No
         } else {
@@ -233,9 +234,9 @@ impl<'a> EventContext<'a> {
         };
         let facts = observed.settle(tx, decision, contained)?;
 
-        containment::note_covered(tx.writes, cover, index);
+        containment::index_covered(tx.writes, cover, index);
         duplicates::remember(tx.writes, self.collector_id(), event, index);
-        if let Some(intent) = StoredIntent::of(event, decision) {
+        if let Some(intent) = StoredIntent::from_event(event, decision) {
             tx.ledger.intents.insert(index, intent, exact.len());
         }
         Ok(facts)
@@ -257,7 +258,7 @@ impl<'a> EventContext<'a> {
         } = self.admitted;
 
         let grown = session.and_then(|slot| tx.ledger.sessions.grow_at(slot));
-        let session = SessionClaim::of(event)
+        let session = SessionClaim::from_event(event)
             .zip(grown)
             .map(|(claim, session)| InSession {
                 tenant: claim.tenant,

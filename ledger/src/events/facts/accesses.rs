@@ -345,14 +345,14 @@ impl<'e> AccessTracker<'_, '_, 'e> {
             .unwrap_or_else(|| self.writes.member(&sets::joined(self.act.server, name)));
         let handle = self.writes.find(
             Table::ToolDefinitions,
-            &sets::of_member(self.tenant, member),
+            &sets::member_key(self.tenant, member),
         )?;
         let known = self.writes.shared::<ToolRow>(handle)?;
 
         let is_self_reported = self.event.vantage() == v1::Vantage::SelfReported;
         if Feature::SelfReportedTools.is_in(self.version) && is_self_reported {
             let shared = known.as_deref().cloned().unwrap_or_default();
-            facts.tool_drift = self.reported_tool((name, member), definition, &shared, handle)?;
+            facts.tool_drift = self.reported_tool(name, member, definition, &shared, handle)?;
             return Ok(());
         }
 
@@ -394,7 +394,8 @@ impl<'e> AccessTracker<'_, '_, 'e> {
     /// make a tool drift for another.
     fn reported_tool(
         &mut self,
-        (name, member): (&str, Member),
+        name: &str,
+        member: Member,
         definition: &[u8],
         shared: &ToolRow,
         shared_handle: RowHandle,
@@ -403,7 +404,7 @@ impl<'e> AccessTracker<'_, '_, 'e> {
         // break, so no list of tools shows it.
         let own_handle = self.writes.find(
             Table::ToolDefinitions,
-            &sets::of_member(&format!("{}\n{}", self.tenant, self.agent), member),
+            &sets::member_key(&format!("{}\n{}", self.tenant, self.agent), member),
         )?;
         let mut own = self
             .writes

@@ -21,7 +21,8 @@ pub(super) fn purposes(
     context: &SessionContext<'_>,
     act: &EventSummary<'_>,
     facts: &mut v1::Facts,
-    (now, version): (UnixNanos, u32),
+    now: UnixNanos,
+    version: u32,
 ) {
     facts.purpose.clone_from(&context.purpose);
     facts.purpose_declared = !context.limits.is_empty();
@@ -56,13 +57,14 @@ pub(super) fn purposes(
 pub(super) fn agent(
     writes: &WriteSet<'_>,
     event: &v1::Event,
-    (agent, agent_row): (&str, RowHandle),
+    agent: &str,
+    agent_row: RowHandle,
     ancestors: &[Ancestor],
     version: u32,
     facts: &mut v1::Facts,
 ) -> Result<v1::AgentState, StoreFault> {
     let own = writes.shared::<AgentRow>(agent_row)?;
-    let product = products::prevailing(writes, (&event.tenant_id, agent), own.as_deref(), version)?;
+    let product = products::prevailing(writes, &event.tenant_id, agent, own.as_deref(), version)?;
     let row = product.as_ref().or(own.as_deref());
     let state = row.map(AgentRow::state).unwrap_or_default();
     act::agent_state_name(state).clone_into(&mut facts.agent_state);

@@ -124,7 +124,7 @@ impl CallTotalsRow {
     ) -> Increase {
         let totals = &mut self.totals;
         let before = totals.counted();
-        totals.add(intent, event, Quantities::of(act));
+        totals.add(intent, event, Quantities::from_event(act));
         let after = totals.counted();
 
         self.write(writes, intent);
@@ -213,7 +213,7 @@ impl CallTotals {
 
 impl Quantities {
     /// A refused call touched nothing, and one that failed or was cancelled paid nothing.
-    fn of(act: &EventSummary<'_>) -> Self {
+    fn from_event(act: &EventSummary<'_>) -> Self {
         let is_refused = act.status == OutcomeStatus::Denied;
         let may_have_paid =
             !is_refused && !matches!(act.status, OutcomeStatus::Failed | OutcomeStatus::Cancelled);
@@ -246,7 +246,7 @@ impl Quantities {
 
 impl Increase {
     /// Returns what an event adds that is counted by itself.
-    pub(super) fn of_event(act: &EventSummary<'_>) -> Self {
+    pub(super) fn for_event(act: &EventSummary<'_>) -> Self {
         // An intent only requests its quantities. They count when they are reported as done.
         if act.is_intent || act.is_duplicate {
             return Self::default();

@@ -289,7 +289,7 @@ fn first_of_intent(
         _ => None,
     };
     let mut first = match (&repeated, by_id.or_else(by_content), retried) {
-        (Some(row), ..) => FirstReport::of_repeat(ledger, writes, row, intent)?,
+        (Some(row), ..) => FirstReport::for_repeat(ledger, writes, row, intent)?,
         (None, Some(call), _) => read(call)?,
         // The attempt after an approval or a sign-in is a call of its own, on one relay too.
         (None, None, Some(call)) => read(call)?.filter(|first| first.decision.is_some()),
@@ -335,7 +335,7 @@ fn first_of_intent(
     };
     if recording == Recording::Yes {
         for (key, mut row) in [id_row, content_row].into_iter().flatten() {
-            row.note(&report, event.request.is_some());
+            row.add_report(&report, event.request.is_some());
             writes.put(Table::Members, key, &row);
         }
     }
@@ -411,11 +411,11 @@ impl CallsRow {
             first: report.0,
             ..CallRecord::default()
         };
-        self.note(&record, false);
+        self.add_report(&record, false);
     }
 
     /// Adds a report to its call, or adds a new call in place of the oldest.
-    fn note(&mut self, report: &CallRecord, is_repeat: bool) {
+    fn add_report(&mut self, report: &CallRecord, is_repeat: bool) {
         match self
             .calls
             .iter_mut()
@@ -445,7 +445,7 @@ impl CallsRow {
 
 impl FirstReport {
     /// Another relay may read the same request as more, and then rules can still stop it.
-    fn of_repeat(
+    fn for_repeat(
         ledger: &Ledger,
         writes: &WriteSet<'_>,
         request: &RequestRow,

@@ -189,7 +189,7 @@ fn ancestors(
     event: &v1::Event,
     session: &SessionState,
 ) -> Result<Vec<RowKey>, StoreFault> {
-    if let Some(claim) = SessionClaim::of(event)
+    if let Some(claim) = SessionClaim::from_event(event)
         && !session.ancestors.is_empty()
         && !event.history
     {

@@ -46,7 +46,7 @@ impl IntentRecord {
 
 /// Reads the intent that an outcome names. `None` if the event is not an outcome, or its session
 /// has no such intent.
-pub(super) fn of_outcome(
+pub(super) fn find_for_outcome(
     ledger: &mut Ledger,
     writes: &WriteSet<'_>,
     event: &v1::Event,
@@ -146,7 +146,7 @@ pub(super) fn read(
     };
 
     let event = recorded.decode_event().map_err(|_| damaged(index))?;
-    StoredIntent::of(&event, &core.decision.unwrap_or_default())
+    StoredIntent::from_event(&event, &core.decision.unwrap_or_default())
         .map(Some)
         .ok_or_else(|| damaged(index))
 }

@@ -48,7 +48,7 @@ impl Observation<'_> {
             .and_then(|slot| tx.ledger.sessions.at_mut(slot))
         {
             let digest = identity_digest(event, &self.inherited.credential_id);
-            relations.new_identity = session.note_identity(tx.writes, &digest);
+            relations.new_identity = session.record_identity(tx.writes, &digest);
         }
         let names_parent = event
             .session

@@ -48,7 +48,7 @@ pub(super) fn open_scope(
         counts.write(writes);
     }
 
-    Ok(session_scope::of(session, &counts.now.scope))
+    Ok(session_scope::scope_key(session, &counts.now.scope))
 }
 
 /// A session's rows and its ancestors, nearest first.
@@ -74,7 +74,7 @@ impl SessionState {
         slot: Option<Slot>,
         now: UnixNanos,
     ) -> Result<Option<Self>, StoreFault> {
-        let Some((claim, slot)) = SessionClaim::of(event).zip(slot) else {
+        let Some((claim, slot)) = SessionClaim::from_event(event).zip(slot) else {
             return Ok(None);
         };
 
@@ -90,13 +90,13 @@ impl SessionState {
             traits.above = parent_of(tx.writes, claim, &key, agent)?;
         }
 
-        let mut ancestors = load_ancestors(tx.writes, claim, (tenant, agent), &traits.above)?;
+        let mut ancestors = load_ancestors(tx.writes, claim, tenant, agent, &traits.above)?;
         let confirmed = ancestors.iter_mut().take_while(|it| it.is_vouched);
         for (depth, ancestor) in (1..).zip(confirmed) {
             ancestor.scope = open_scope(&tx.ledger.log, tx.writes, &ancestor.key, depth)?;
         }
 
-        let scope = session_scope::of(&key, &counts.now.scope);
+        let scope = session_scope::scope_key(&key, &counts.now.scope);
         if had_no_parent && !ancestors.is_empty() {
             reach_from_below(tx.writes, &scope, &counts.now, &ancestors)?;
         }
@@ -125,7 +125,8 @@ impl SessionState {
         &mut self,
         writes: &mut WriteSet<'_>,
         event: &v1::Event,
-        (act, increase): (&EventSummary<'_>, &Increase),
+        act: &EventSummary<'_>,
+        increase: &Increase,
         named_purpose: &str,
         facts: &mut v1::Facts,
     ) -> Result<(), StoreFault> {
@@ -296,7 +297,7 @@ impl SessionState {
                 .iter()
                 .filter(|resource| !resource.uri.is_empty())
             {
-                if sets::note_read(writes, &self.scope, &resource.uri, self.counts.now.turn)? {
+                if sets::record_read(writes, &self.scope, &resource.uri, self.counts.now.turn)? {
                     is_full |= !traits.count_read(&resource.system);
                 }
             }
@@ -313,7 +314,7 @@ impl SessionState {
                 .filter_map(|access| access.resource.as_ref())
                 .filter(|resource| !resource.uri.is_empty())
             {
-                sets::note_shown(writes, &self.scope, &shown.uri)?;
+                sets::record_shown(writes, &self.scope, &shown.uri)?;
             }
         }
 
@@ -400,12 +401,17 @@ impl SessionState {
         }
     }
 
-    pub(super) fn note_denial(&mut self) {
+    pub(super) fn count_denial(&mut self) {
         push_time(&mut self.known.traits.denied_unix_ns, self.now);
     }
 
     /// Records that a tool failed or was denied on each of these resources.
-    pub(super) fn note_refusal(&mut self, refused: &RefusedTool, tool: &str, resources: &[String]) {
+    pub(super) fn record_refusal(
+        &mut self,
+        refused: &RefusedTool,
+        tool: &str,
+        resources: &[String],
+    ) {
         // A call without resources is recorded under the empty name.
         let unnamed = [String::new()];
         let resources: &[String] = if resources.is_empty() {
@@ -538,7 +544,8 @@ fn parent_of(
 fn load_ancestors(
     writes: &WriteSet<'_>,
     claim: SessionClaim<'_>,
-    (tenant, agent): (&str, &str),
+    tenant: &str,
+    agent: &str,
     parent: &str,
 ) -> Result<Vec<Ancestor>, StoreFault> {
     let mut ancestors: Vec<Ancestor> = Vec::new();
@@ -584,7 +591,7 @@ fn load_ancestors(
         child_agent = bound_agent.unwrap_or_default();
         ancestors.push(Ancestor {
             id,
-            scope: session_scope::of(&key, &counts.scope),
+            scope: session_scope::scope_key(&key, &counts.scope),
             key,
             overcounts: counts.overcounts,
             tainted: traits.tainted,

@@ -145,7 +145,7 @@ impl Observation<'_> {
 
         session.counts.now.denied = add(session.counts.now.denied, u64::from(is_denied));
         if is_denied && Feature::DenialMemory.is_in(version) {
-            session.note_denial();
+            session.count_denial();
         }
 
         if self.is_intent && is_allowed && self.first.is_none() {
@@ -159,7 +159,7 @@ impl Observation<'_> {
                 denied: is_denied,
                 ..Default::default()
             };
-            session.note_refusal(&refused, &self.facts.tool, &self.facts.resources);
+            session.record_refusal(&refused, &self.facts.tool, &self.facts.resources);
         }
 
         if self.ends_turn {

@@ -29,19 +29,19 @@ fn keys(core: v1::EntryCore) -> BTreeSet<(Dimension, String, String)> {
     found
 }
 
-fn of_event(body: EventBody) -> BTreeSet<(Dimension, String, String)> {
+fn event_keys(body: EventBody) -> BTreeSet<(Dimension, String, String)> {
     let event = v1::Event {
         tenant_id: "t".to_owned(),
         body: Some(body),
         ..Default::default()
     };
-    of_body(Body::Event(v1::RecordedEvent {
+    body_keys(Body::Event(v1::RecordedEvent {
         at: None,
         event: event.encode_to_vec().into(),
     }))
 }
 
-fn of_body(body: Body) -> BTreeSet<(Dimension, String, String)> {
+fn body_keys(body: Body) -> BTreeSet<(Dimension, String, String)> {
     keys(v1::EntryCore {
         body: Some(body),
         ..Default::default()
@@ -285,7 +285,7 @@ fn event_keys_cover_the_body() {
             .into_iter()
             .map(|(dimension, value)| (dimension, "t", value))
             .collect();
-        assert_eq!(of_event(body.clone()), set(&expected), "{body:?}");
+        assert_eq!(event_keys(body.clone()), set(&expected), "{body:?}");
     }
 }
 
@@ -309,7 +309,7 @@ fn other_entries_have_keys_of_their_subjects() {
         ..Default::default()
     });
     assert_eq!(
-        of_body(containment),
+        body_keys(containment),
         set(&[
             (Session, "t", "s"),
             (Agent, "t", "a"),
@@ -322,7 +322,7 @@ fn other_entries_have_keys_of_their_subjects() {
             action: Some(action),
         }
         .encode_to_vec();
-        of_body(Body::Command(v1::SignedCommand {
+        body_keys(Body::Command(v1::SignedCommand {
             command,
             ..Default::default()
         }))
@@ -379,14 +379,14 @@ fn other_entries_have_keys_of_their_subjects() {
         ..Default::default()
     });
     assert_eq!(
-        of_body(Body::Rejection(v1::Rejection {
+        body_keys(Body::Rejection(v1::Rejection {
             at: place,
             ..Default::default()
         })),
         set(&[(Collector, "", "gw")])
     );
     assert_eq!(
-        of_body(Body::StateCommitment(v1::StateCommitment::default())),
+        body_keys(Body::StateCommitment(v1::StateCommitment::default())),
         set(&[])
     );
 }

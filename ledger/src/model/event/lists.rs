@@ -13,7 +13,7 @@ pub(super) fn are_short(event: &v1::Event) -> bool {
             .session
             .as_ref()
             .is_none_or(|session| is_short(&session.aliases))
-        && event.attribution.as_ref().is_none_or(of_attribution)
+        && event.attribution.as_ref().is_none_or(is_short_attribution)
         && event
             .correlation
             .as_ref()
@@ -26,35 +26,35 @@ pub(super) fn are_short(event: &v1::Event) -> bool {
             .token_request
             .as_ref()
             .is_none_or(|request| is_short(&request.scopes))
-        && event.body.as_ref().is_none_or(of_body)
+        && event.body.as_ref().is_none_or(is_short_body)
 }
 
 fn is_short<T>(list: &[T]) -> bool {
     list.len() <= EVENT_LIST_MAX
 }
 
-fn of_attribution(attribution: &v1::Attribution) -> bool {
+fn is_short_attribution(attribution: &v1::Attribution) -> bool {
     is_short(&attribution.delegation)
         && attribution
             .delegation
             .iter()
             .all(|hop| is_short(&hop.scopes))
-        && of_credential(attribution.credential.as_ref())
+        && is_short_credential(attribution.credential.as_ref())
 }
 
-fn of_credential(named: Option<&v1::Credential>) -> bool {
+fn is_short_credential(named: Option<&v1::Credential>) -> bool {
     named.is_none_or(|credential| is_short(&credential.scopes))
 }
 
-fn of_resource(resource_ref: &v1::Resource) -> bool {
+fn is_short_resource(resource_ref: &v1::Resource) -> bool {
     is_short(&resource_ref.tags)
 }
 
-fn of_access(access: &v1::DataAccess) -> bool {
-    is_short(&access.document_ids) && access.resource.as_ref().is_none_or(of_resource)
+fn is_short_access(access: &v1::DataAccess) -> bool {
+    is_short(&access.document_ids) && access.resource.as_ref().is_none_or(is_short_resource)
 }
 
-fn of_body(body: &Body) -> bool {
+fn is_short_body(body: &Body) -> bool {
     match body {
         Body::ModelCall(call) => is_short(&call.finish_reasons),
         Body::ActionIntent(intent) => {
@@ -63,23 +63,25 @@ fn of_body(body: &Body) -> bool {
                 .as_ref()
                 .map_or(&[][..], |outline| &outline.steps);
             is_short(&intent.resources)
-                && intent.resources.iter().all(of_resource)
+                && intent.resources.iter().all(is_short_resource)
                 && is_short(steps)
                 && steps
                     .iter()
                     .all(|step| is_short(&step.words) && is_short(&step.targets))
         }
         Body::ActionOutcome(outcome) => {
-            is_short(&outcome.accesses) && outcome.accesses.iter().all(of_access)
+            is_short(&outcome.accesses) && outcome.accesses.iter().all(is_short_access)
         }
-        Body::DataAccess(access) => of_access(access),
+        Body::DataAccess(access) => is_short_access(access),
         Body::McpConnected(connected) => is_short(&connected.capabilities),
         Body::SubAgentSpawned(spawned) => {
-            is_short(&spawned.inherited_scopes) && of_credential(spawned.child_credential.as_ref())
+            is_short(&spawned.inherited_scopes)
+                && is_short_credential(spawned.child_credential.as_ref())
         }
-        Body::CredentialIssued(issued) => of_credential(issued.credential.as_ref()),
+        Body::CredentialIssued(issued) => is_short_credential(issued.credential.as_ref()),
         Body::CredentialUsed(used) => {
-            of_credential(used.credential.as_ref()) && used.target.as_ref().is_none_or(of_resource)
+            is_short_credential(used.credential.as_ref())
+                && used.target.as_ref().is_none_or(is_short_resource)
         }
         Body::StepUpCleared(step_up) => is_short(&step_up.amr),
         Body::RunStarted(_)

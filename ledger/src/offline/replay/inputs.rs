@@ -21,7 +21,6 @@ pub struct ReplayEntry {
 
 impl ReplayEntry {
     /// Parses the exact bytes of an entry. The replay reports one that cannot be read.
-    #[must_use]
     pub fn parse(exact: Bytes) -> Self {
         let v1::EntryCore {
             committed_unix_ns,
@@ -60,7 +59,6 @@ pub struct CheckedSignatures(pub(super) Vec<Signature>);
 impl CheckedSignatures {
     /// Verifies statements of the log `origin`. The replay checks one again if it fails here, or
     /// differs from what its entries give.
-    #[must_use]
     pub fn check(statements: Vec<v1::BatchStatement>, origin: &str) -> Self {
         let origin = Arc::<str>::from(origin);
         let check = |statement: v1::BatchStatement| {

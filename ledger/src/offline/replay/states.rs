@@ -70,9 +70,6 @@ pub struct MapCheck {
 impl MapCheck {
     /// Extends the store's key index to the commitment. It reads the entries whose keys `recent`
     /// lacks.
-    ///
-    /// # Errors
-    /// [`Divergence::OtherMap`], or [`Divergence::Store`] when the store fails.
     pub fn run(
         self,
         store: &mut impl WritableStore,

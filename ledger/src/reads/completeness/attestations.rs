@@ -48,7 +48,7 @@ impl RecordedAttestation {
 pub(super) fn list<S: Store>(store: &S) -> Result<KeyList<'_, S>, StoreFault> {
     KeyList::open(
         store,
-        Key::of_kind(ALL_TENANTS, EntryKind::Attestation).hash(),
+        Key::for_kind(ALL_TENANTS, EntryKind::Attestation).hash(),
     )
 }
 

@@ -26,11 +26,11 @@ impl CommitmentAt {
         let at = key::entry(index).to_vec();
         store
             .get(Table::StateCommitments, &at)?
-            .map(|value| Self::of(&Row { key: at, value }))
+            .map(|value| Self::from_found(&Row { key: at, value }))
             .transpose()
     }
 
-    fn of(found: &Row) -> Result<Self, StoreFault> {
+    fn from_found(found: &Row) -> Result<Self, StoreFault> {
         let damaged = || Table::StateCommitments.damaged(&found.key);
 
         let index = found
@@ -53,9 +53,6 @@ impl CommitmentAt {
 }
 
 /// Returns the newest state commitment among the first `size` entries.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn newest_commitment(
     store: &impl Store,
     size: TreeSize,
@@ -69,9 +66,6 @@ pub fn newest_commitment(
 }
 
 /// Returns the first state commitment at or after an index.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn next_commitment(
     store: &impl Store,
     from: EntryIndex,
@@ -92,6 +86,6 @@ fn within(
     store
         .scan(Table::StateCommitments, range, direction, 1)?
         .first()
-        .map(CommitmentAt::of)
+        .map(CommitmentAt::from_found)
         .transpose()
 }

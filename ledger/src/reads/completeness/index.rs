@@ -79,31 +79,26 @@ impl KeyIndex {
     }
 
     /// Returns how many entries it covers.
-    #[must_use]
     pub fn size(&self) -> TreeSize {
         self.size
     }
 
     /// Returns how many entries the written rows cover.
-    #[must_use]
     pub fn stored(&self) -> TreeSize {
         self.stored
     }
 
     /// Returns the number of keys.
-    #[must_use]
     pub fn keys(&self) -> u64 {
         self.keys
     }
 
     /// Returns the root of the map.
-    #[must_use]
     pub fn root(&self) -> Hash {
         self.root
     }
 
     /// Returns the approximate size of the unwritten changes, in bytes.
-    #[must_use]
     pub fn held_bytes(&self) -> usize {
         self.pending.bytes()
     }
@@ -135,8 +130,9 @@ impl KeyIndex {
         let mut leaves = Vec::new();
         let (found, to) = collect_postings(store, recent, self.size, to)?;
         // An entry has one leaf, however many lists it is in.
-        let hashes = Leaves::of(self.size, to);
-        let encoding = IndexEncoding::of(crate::reads::listing::apply_version(store)?);
+        let hashes = Leaves::between(self.size, to);
+        let encoding =
+            IndexEncoding::from_apply_version(crate::reads::listing::apply_version(store)?);
         for PostingList {
             key,
             indexes,
@@ -173,7 +169,6 @@ impl KeyIndex {
 
     /// Takes all unwritten changes, to be committed atomically, with the latest verified
     /// commitment. Queries are served from the rows while both cover the same number of entries.
-    #[must_use]
     pub fn take_changes(&mut self, confirmed: Option<EntryIndex>) -> Changes {
         let row = KeyIndexRow {
             size: self.size.0,

@@ -16,7 +16,7 @@ pub(super) enum IndexEncoding {
 }
 
 impl IndexEncoding {
-    pub(super) fn of(apply_version: u32) -> Self {
+    pub(super) fn from_apply_version(apply_version: u32) -> Self {
         if Feature::CompactKeyIndex.is_in(apply_version) {
             Self::Deltas
         } else {

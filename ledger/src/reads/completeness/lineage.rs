@@ -150,7 +150,6 @@ impl<'a, S: Store> Lineage<'a, S> {
     }
 
     /// Returns the query with its times resolved to indexes.
-    #[must_use]
     pub fn question(&self) -> &v1::LineageQuestion {
         &self.question
     }
@@ -162,7 +161,7 @@ impl<'a, S: Store> Lineage<'a, S> {
             LineageDirection::Down => &[LineageDirection::Down],
             LineageDirection::Unspecified => &[LineageDirection::Unspecified],
         };
-        let starts: Vec<Key> = self.question.starts.iter().map(Key::of).collect();
+        let starts: Vec<Key> = self.question.starts.iter().map(Key::from_message).collect();
         for key in starts {
             for direction in directions {
                 self.reach(
@@ -284,7 +283,7 @@ impl<'a, S: Store> Lineage<'a, S> {
 
     /// Opens the lists of the next state.
     fn open_lists(&mut self, state: &TraversalState, distance: u32) -> Result<(), LineageFault> {
-        let leads = EdgeKind::of(state.key.dimension, state.direction);
+        let leads = EdgeKind::new(state.key.dimension, state.direction);
         let next_distance =
             (leads != EdgeKind::Nowhere && distance < self.question.depth).then_some(distance + 1);
         let with_parents =
@@ -452,7 +451,7 @@ impl<'a, S: Store> Lineage<'a, S> {
         });
 
         let is_read = distance == 0
-            || (EdgeKind::of(dimension, direction) != EdgeKind::Nowhere
+            || (EdgeKind::new(dimension, direction) != EdgeKind::Nowhere
                 && distance < self.question.depth);
         if is_read {
             self.queue.push_back((state, distance));

@@ -115,7 +115,7 @@ pub(crate) struct Leaves {
 
 impl Leaves {
     /// Hashes the indexes from `from` on, below `to`.
-    pub(crate) fn of(from: TreeSize, to: TreeSize) -> Self {
+    pub(crate) fn between(from: TreeSize, to: TreeSize) -> Self {
         Self {
             first: from.0,
             hashes: (from.0..to.0).map(key_entry).collect(),
@@ -169,7 +169,7 @@ impl<'a, S: Store> KeyList<'a, S> {
     }
 
     /// Opens the list of a row of [`Table::KeyHeads`].
-    pub(super) fn of_head(store: &'a S, row: &Row) -> Result<Self, StoreFault> {
+    pub(super) fn from_head(store: &'a S, row: &Row) -> Result<Self, StoreFault> {
         let parsed = Hash::from_slice(&row.key).zip(ListHead::decode(&row.value));
         let (key_hash, head) = parsed.ok_or_else(|| Table::KeyHeads.damaged(&row.key))?;
         Ok(Self {
@@ -379,7 +379,7 @@ mod tests {
                 &mut pending,
                 hashed_key,
                 group,
-                &Leaves::of(TreeSize(*from), TreeSize(to)),
+                &Leaves::between(TreeSize(*from), TreeSize(to)),
                 encoding,
             );
             pending.put(Table::KeyHeads, &hashed_key.0, &row);

@@ -90,9 +90,6 @@ pub(super) fn resolve(
 }
 
 /// Returns the first of `covered` entries committed at or after a time; `covered` if there is none.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn first_at(store: &impl Store, unix_ns: u64, covered: TreeSize) -> Result<u64, StoreFault> {
     let mut low = covered.start().0;
     let mut high = covered.0;

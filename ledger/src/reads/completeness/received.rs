@@ -107,7 +107,7 @@ pub fn check_lists(
     let mut heads = Heads::from(store, from);
     let mut next = None;
     while let Some(row) = heads.next()? {
-        KeyList::of_head(store, &row)?.check()?;
+        KeyList::from_head(store, &row)?.check()?;
         if is_time_up() {
             next = Some(after(&row.key));
             break;

@@ -83,7 +83,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
             .actions
             .get(..unkeyed.actions.partition_point(|index| *index < sample_end))
             .unwrap_or_default();
-        let mut actions = plan.list(&Key::of_kind(&query.tenant_id, EntryKind::Action))?;
+        let mut actions = plan.list(&Key::for_kind(&query.tenant_id, EntryKind::Action))?;
         let keyed_actions = positions(
             &mut actions,
             &plan.keyed_part(plan.period.start..sample_end),
@@ -116,7 +116,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
             // drawn from.
             for end in [plan.period.end, sample_end] {
                 plan.add_count(
-                    Key::of_kind(&query.tenant_id, EntryKind::Action),
+                    Key::for_kind(&query.tenant_id, EntryKind::Action),
                     plan.period.start..end,
                 )?;
             }
@@ -137,7 +137,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
                     .copied(),
                 Some(position) if keyed_actions.contains(&position) => {
                     plan.want(
-                        Key::of_kind(&query.tenant_id, EntryKind::Action),
+                        Key::for_kind(&query.tenant_id, EntryKind::Action),
                         position..position + 1,
                     );
                     Some(actions.index(position)?)
@@ -146,7 +146,7 @@ impl<'a, S: Store> TenantRecord<'a, S> {
             };
             if let Some(index) = index {
                 plan.entries
-                    .extend(chain::of_action(store, index, record.basis.size)?);
+                    .extend(chain::action_chain(store, index, record.basis.size)?);
             }
             check_cancelled(should_continue)?;
         }
@@ -357,7 +357,7 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
     ) -> Result<Vec<u64>, StoreFault> {
         let mut added = Vec::new();
         for tenant in [self.query.tenant_id.as_str(), ALL_TENANTS] {
-            let key = Key::of_kind(tenant, kind);
+            let key = Key::for_kind(tenant, kind);
             let span = self.add_count(key.clone(), window.clone())?;
             let mut list = self.list(&key)?;
             for position in span.clone() {
@@ -379,7 +379,7 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
         &mut self,
         should_continue: &mut dyn FnMut() -> bool,
     ) -> Result<(), LineageFault> {
-        let key = Key::of_kind(&self.query.tenant_id, EntryKind::Event);
+        let key = Key::for_kind(&self.query.tenant_id, EntryKind::Event);
         let mut events = self.list(&key)?;
         let span = self.add_count(key, self.period.clone())?;
         for edge in [span.clone().next(), span.clone().next_back()]
@@ -468,7 +468,7 @@ impl<'a, 'q, S: Store> Plan<'a, 'q, S> {
         );
 
         // The entry that records this read shows how far the commitment reaches in time.
-        let mut reads = self.list(&Key::of_kind(&self.query.tenant_id, EntryKind::Read))?;
+        let mut reads = self.list(&Key::for_kind(&self.query.tenant_id, EntryKind::Read))?;
         if after.is_none_or(|after| after > self.keyed.end)
             && let Some(newest) = reads.count().checked_sub(1)
         {

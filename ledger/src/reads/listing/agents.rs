@@ -11,9 +11,6 @@ use crate::storage::writes::{RowCache, WriteSet};
 /// Lists a tenant's agents in one state, or in any if `state` is unspecified, and returns the next
 /// cursor. Scans at most [`LOOKED_AT_MAX`] agents, so a page may be short or empty without being
 /// the last.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn agents(
     store: &impl Store,
     tenant: &str,
@@ -55,7 +52,8 @@ fn agent_summary(
     let agent: AgentRow = decode(Table::Agents, &row.key, &row.value)?;
     let product = products::prevailing(
         writes,
-        (tenant, &scoped_id(tenant, row)),
+        tenant,
+        &scoped_id(tenant, row),
         Some(&agent),
         version,
     )?;

@@ -21,9 +21,6 @@ const LOOKED_AT_MAX: usize = 128;
 /// Returns the entry that ended the wait for an approval: the action ran or was abandoned, or its
 /// run or session ended. `None` if the agent may still be waiting, if the request is resolved, or
 /// if the event was recorded long after it happened.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn over_by(
     store: &impl Store,
     approval: &v1::Approval,

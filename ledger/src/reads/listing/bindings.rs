@@ -17,9 +17,6 @@ use crate::storage::store::{Store, StoreFault, Table};
 const SESSIONS_PER_PAGE: usize = 20_000;
 
 /// Returns the initiator, agent and parent that a session is bound to.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn session_binding(
     store: &impl Store,
     tenant: &str,
@@ -45,9 +42,6 @@ pub fn session_binding(
 
 /// Returns whether the ledger keeps state for an agent id: its events, its registration or a
 /// containment. A privacy filter must not rename such an agent.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn is_agent_known(store: &impl Store, tenant: &str, agent: &str) -> Result<bool, StoreFault> {
     if !is_identifier(agent) {
         return Ok(false);
@@ -65,7 +59,6 @@ pub fn is_agent_known(store: &impl Store, tenant: &str, agent: &str) -> Result<b
 }
 
 /// Returns a session's binding, with the project that collectors of a vantage first named.
-#[doc(hidden)]
 pub fn session_binding_for(
     store: &impl Store,
     tenant: &str,
@@ -82,9 +75,6 @@ pub fn session_binding_for(
 }
 
 /// Lists the initiators that have one of some subjects, in one page of a tenant's sessions.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn find_issuers(
     store: &impl Store,
     request: &v1::FindIssuersRequest,

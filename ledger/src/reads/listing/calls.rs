@@ -32,9 +32,6 @@ const SEARCHED_MAX: usize = 256;
 const COMPARED_MAX: usize = 10_000;
 
 /// Returns the calls that a request names, as far as its collector could have recorded them.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn calls(
     store: &impl Store,
     collector: &v1::RegisterCollector,
@@ -59,7 +56,7 @@ pub fn calls(
     for index in indexes {
         let named = named.clone().filter(|row| row.index == index);
         let Some(entry) = entry::entry(store, EntryIndex(index))? else {
-            calls.extend(named.map(of_row));
+            calls.extend(named.map(logged_call));
             continue;
         };
         let (core, event) = recorded_at(store, EntryIndex(index))?;
@@ -72,13 +69,13 @@ pub fn calls(
         let call = match &event.request {
             Some(own) => row_of(&own.key)?
                 .filter(|row| row.index == index)
-                .map(of_row),
+                .map(logged_call),
             None => Some(search_outcome(store, &core, &event)?),
         };
         if let Some(call) = call {
             let mut sessions = SessionCache::default();
             let stopped = call.state() == CallState::Open
-                && CallCheck::of_store(&mut sessions, &writes)?.is_stopped(&event)?;
+                && CallCheck::load(&mut sessions, &writes)?.is_stopped(&event)?;
             calls.push(v1::LoggedCall {
                 entry,
                 stopped,
@@ -93,9 +90,6 @@ pub fn calls(
 }
 
 /// Returns whether an entry is a request that a collector could have recorded.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn shares_call(
     store: &impl Store,
     collector: &v1::RegisterCollector,
@@ -106,9 +100,6 @@ pub fn shares_call(
 }
 
 /// Returns whether a request names the key of an entry that its collector could have recorded.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn has_request_key(
     store: &impl Store,
     request: &v1::ProveOwnEntryRequest,
@@ -128,9 +119,6 @@ pub fn has_request_key(
 }
 
 /// Returns the call that an entry ends, if the store has it.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn ended_call(
     store: &impl Store,
     core: &v1::EntryCore,
@@ -156,9 +144,6 @@ pub fn ended_call(
 
 /// Lists the calls that a containment covers and that may still run, and their tokens: the newest
 /// `limit` of each.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn open_calls(
     store: &impl Store,
     tenant: Option<&str>,
@@ -188,7 +173,7 @@ pub fn open_calls(
 
     let mut cache = RowCache::default();
     let writes = WriteSet::new(store, &mut cache);
-    let mut sessions = SessionCache::of_log(super::head(store)?.size.log());
+    let mut sessions = SessionCache::for_log(super::head(store)?.size.log());
     let mut intents = Vec::new();
     for index in indexes.into_iter().map(EntryIndex) {
         let (core, event) = recorded_at(store, index)?;
@@ -278,7 +263,7 @@ fn is_shared_hook(event: &v1::Event, request: &v1::GetCallRequest) -> bool {
             .is_none_or(|it| it.keys == request.keys)
 }
 
-fn of_row(row: RequestRow) -> v1::LoggedCall {
+fn logged_call(row: RequestRow) -> v1::LoggedCall {
     v1::LoggedCall {
         index: row.index,
         state: row.state,

@@ -15,9 +15,6 @@ use crate::storage::writes::{RowCache, WriteSet};
 
 /// Returns the active containments that cover each subject of a tenant, using the same function as
 /// verdicts.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn containment_statuses(
     store: &impl Store,
     tenant: &str,
@@ -25,7 +22,7 @@ pub fn containment_statuses(
 ) -> Result<Vec<v1::ContainmentStatus>, StoreFault> {
     let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
     let mut memory = RowCache::default();
-    let mut sessions = SessionCache::of_log(TreeSize(head.size).log());
+    let mut sessions = SessionCache::for_log(TreeSize(head.size).log());
     let writes = WriteSet::new(store, &mut memory);
 
     let covering = |containment_id| {
@@ -75,9 +72,6 @@ pub struct ContainmentEntry {
 }
 
 /// Returns at most `limit` containment changes in the entries `from..to`.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn containment_changes(
     store: &impl Store,
     from: EntryIndex,
@@ -113,9 +107,6 @@ fn containment_change(store: &impl Store, key: Vec<u8>) -> Result<ContainmentEnt
 
 /// Lists at most `limit` containments of a tenant, including global ones, by number, after `after`.
 /// The tenant `*` lists all.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn containments(
     store: &impl Store,
     tenant: &str,

@@ -12,17 +12,11 @@ use crate::storage::row::{self, ApprovalRow, RuleSetRow, decode};
 use crate::storage::store::{Direction, KeyRange, Store, StoreFault, Table};
 
 /// Returns the facts of an event on which a rule fired.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn facts(store: &impl Store, index: EntryIndex) -> Result<Option<v1::Facts>, StoreFault> {
     row::read(store, Table::DecisionFacts, &key::entry(index))
 }
 
 /// Returns at most `limit` activated rule sets, newest first.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn rule_sets(
     store: &impl Store,
     limit: usize,
@@ -63,9 +57,6 @@ pub fn rule_sets(
 }
 
 /// Returns the bundle that an entry activated, with its whole stream.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn rule_bundle(
     store: &impl Store,
     activated: EntryIndex,
@@ -78,9 +69,6 @@ pub fn rule_bundle(
 
 /// Returns the active rule set as collectors get it: only its summary if entry `known_index`
 /// activated it.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn active_rules(
     store: &impl Store,
     known_index: u64,
@@ -104,9 +92,6 @@ pub fn active_rules(
 }
 
 /// Lists at most `limit` approval requests of a tenant, after the intent `after`.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn approvals(
     store: &impl Store,
     tenant: &str,
@@ -147,9 +132,6 @@ pub fn approvals(
 
 /// Returns who signed the command in an entry. `None` for index 0, which stands for no entry, for
 /// other entries, and for those that only an ended log has.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn operator_decision(
     store: &impl Store,
     index: EntryIndex,
@@ -165,14 +147,11 @@ pub fn operator_decision(
 
     Ok(core
         .body
-        .and_then(|body| v1::OperatorDecision::of(index.0, core.committed_unix_ns, &body)))
+        .and_then(|body| v1::OperatorDecision::new(index.0, core.committed_unix_ns, &body)))
 }
 
 /// Returns the collector and the approval request of an intent; `None` if the entry requested no
 /// approval.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn asked_in(
     store: &impl Store,
     index: EntryIndex,
@@ -203,10 +182,6 @@ pub fn asked_in(
 }
 
 /// As [`asked_in`], for a later attempt that an approver's denial of its action has stopped.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
-#[doc(hidden)]
 pub fn refused_in(
     store: &impl Store,
     index: EntryIndex,

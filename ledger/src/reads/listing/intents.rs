@@ -39,9 +39,6 @@ pub struct UnresolvedPage {
 /// Returns allowed intents that have no outcome. Reads only the entries that it returns. When
 /// listing all tenants, it skips at most [`TENANTS_SKIPPED_MAX`] with nothing old enough, then
 /// returns a cursor.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn unresolved(
     store: &impl Store,
     query: &UnresolvedQuery<'_>,
@@ -125,9 +122,6 @@ pub(super) fn recorded_at(
 
 /// Returns at most `limit` entries that record events rejected after a session's seal. Rejections
 /// before apply version 2 do not record their session.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn rejected(
     store: &impl Store,
     tenant: &str,
@@ -152,9 +146,6 @@ pub fn rejected(
 /// If an event shows that a call ran although its intent was denied or held, returns that intent
 /// and its entry. An intent that was swept with its log is empty; before apply version 5 it is not
 /// found.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn carried_out(
     store: &impl Store,
     outcome: &v1::EntryCore,

@@ -93,9 +93,6 @@ fn lane_event(store: &impl Store, index: EntryIndex) -> Result<Option<v1::LaneEv
 
 /// Looks up the events that a collector appended with `deduplicate`, as the ledger does for a
 /// repeat.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn find_events(
     store: &impl Store,
     request: &v1::FindEventsRequest,

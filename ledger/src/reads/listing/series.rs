@@ -18,9 +18,6 @@ const SERIALS_PER_HOUR: u64 = 1_000;
 const LIFETIME_HOURS: u64 = 24;
 
 /// Returns the id of a series' current session, which may not have begun, and the end of its day.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn current_session(
     store: &impl Store,
     tenant: &str,

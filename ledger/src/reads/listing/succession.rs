@@ -14,9 +14,6 @@ use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::{RowCache, WriteSet};
 
 /// Returns the genesis of the state's own log, or of an earlier one.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn genesis(store: &impl Store, log: u32) -> Result<Option<v1::Genesis>, StoreFault> {
     let index = EntryIndex(logs::first(log));
     let read = |exact: Vec<u8>| match entry::parse(&exact).and_then(|(_, core)| core.body) {
@@ -27,9 +24,6 @@ pub fn genesis(store: &impl Store, log: u32) -> Result<Option<v1::Genesis>, Stor
 }
 
 /// Returns the logs from the first to the state's own.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn logs(store: &impl Store) -> Result<Vec<v1::LogSummary>, StoreFault> {
     let mut found: Vec<v1::LogSummary> = Vec::new();
     for log in 0..=logs::NUMBER_MAX {
@@ -62,17 +56,11 @@ pub fn logs(store: &impl Store) -> Result<Vec<v1::LogSummary>, StoreFault> {
 }
 
 /// Returns whether entries were lost, and responders have not confirmed the recovery yet.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn is_unconfirmed(store: &impl Store) -> Result<bool, StoreFault> {
     Ok(row::read::<HeadRow>(store, Table::Head, key::SINGLE)?.is_some_and(|head| head.unconfirmed))
 }
 
 /// Returns the receipt that a batch got, if this log accepted it.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn first_receipt(
     store: &impl Store,
     batch: &PreparedBatch,
@@ -111,9 +99,6 @@ pub fn first_receipt(
 
 /// Returns the entry that a command became, if this log accepted it and it had not expired at the
 /// end.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn command_index(
     store: &impl Store,
     command: &v1::SignedCommand,
@@ -126,9 +111,6 @@ pub fn command_index(
 }
 
 /// Returns every role of an identity.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn grants_of(store: &impl Store, spiffe_id: &str) -> Result<Vec<v1::RoleGrant>, StoreFault> {
     let from = key::text(spiffe_id);
     let rows = scan::first_page(store, Table::Grants, &from, usize::MAX)?;
@@ -143,9 +125,6 @@ pub fn grants_of(store: &impl Store, spiffe_id: &str) -> Result<Vec<v1::RoleGran
 }
 
 /// Returns the public keys of the registrars that are not revoked.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn registrar_keys(store: &impl Store) -> Result<Vec<Vec<u8>>, StoreFault> {
     let current = super::operators(store, "", usize::MAX)?
         .into_iter()
@@ -158,9 +137,6 @@ pub fn registrar_keys(store: &impl Store) -> Result<Vec<Vec<u8>>, StoreFault> {
 }
 
 /// Returns the keys of the nodes that were retired.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn retired_nodes(store: &impl Store) -> Result<Vec<v1::NodeKey>, StoreFault> {
     let rows = scan::first_page(store, Table::Nodes, &[], usize::MAX)?;
     let nodes = rows
@@ -175,9 +151,6 @@ pub fn retired_nodes(store: &impl Store) -> Result<Vec<v1::NodeKey>, StoreFault>
 }
 
 /// Returns the first report of each collector that a log lost its events, for a tenant or for `*`.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn loss_reports(
     store: &impl Store,
     tenant: &str,

@@ -11,9 +11,6 @@ use crate::storage::scan;
 use crate::storage::store::{Store, StoreFault, Table};
 
 /// Lists at most `limit` MCP servers of a tenant, registered or only observed, after `after`.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn servers(
     store: &impl Store,
     tenant: &str,
@@ -34,9 +31,6 @@ pub fn servers(
 }
 
 /// Lists at most `limit` declared purposes of a tenant, after `after`.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn purposes(
     store: &impl Store,
     tenant: &str,
@@ -50,9 +44,6 @@ pub fn purposes(
 }
 
 /// Lists at most `limit` incidents of a tenant, after `after`.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn incidents(
     store: &impl Store,
     tenant: &str,
@@ -72,9 +63,6 @@ pub fn incidents(
 
 /// Lists at most `limit` tools of a tenant with their observed and pinned definitions, after the
 /// cursor `after`. Also returns the next cursor, which is empty on the last page.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn tools(
     store: &impl Store,
     tenant: &str,
@@ -102,9 +90,6 @@ pub fn tools(
 }
 
 /// Lists at most `limit` holds of a tenant, including global ones, by number, after `after`.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn holds(
     store: &impl Store,
     tenant: &str,
@@ -128,9 +113,6 @@ pub fn holds(
 }
 
 /// Returns a hold by its number.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn hold(store: &impl Store, id: u64) -> Result<Option<v1::HoldSummary>, StoreFault> {
     let found: Option<HoldRow> = row::read(store, Table::Holds, &id.to_be_bytes())?;
     Ok(found.map(|row| row.summary(id)))

@@ -20,9 +20,6 @@ use crate::storage::writes::{RowCache, WriteSet};
 const COMPARED_MAX: usize = 10_000;
 
 /// Lists the keys that may sign a tenant's access tokens, oldest first.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn token_keys(
     store: &impl Store,
     tenant: &str,
@@ -38,26 +35,19 @@ pub fn token_keys(
 
 /// Returns what now speaks against the token in an entry, apart from its expiry. Returns `None` if
 /// the entry grants the collector no token.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
 pub fn check_token(
     store: &impl Store,
     collector_id: &str,
     index: EntryIndex,
 ) -> Result<Option<TokenRefusal>, StoreFault> {
     let parsed = parsed_entry(store, index)?;
-    let token = parsed.as_ref().and_then(LoggedToken::of);
+    let token = parsed.as_ref().and_then(LoggedToken::from_entry);
 
     let own = token.filter(|token| token.collector_id == collector_id);
     own.map(|token| token.refusal(store)).transpose()
 }
 
 /// Like [`check_token`], for a token of any of a tenant's collectors.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
-#[doc(hidden)]
 pub fn review_token(
     store: &impl Store,
     tenant: &str,
@@ -69,7 +59,7 @@ pub fn review_token(
     };
 
     let parsed = parsed_entry(store, index)?;
-    let token = parsed.as_ref().and_then(LoggedToken::of);
+    let token = parsed.as_ref().and_then(LoggedToken::from_entry);
     let Some(token) = token.filter(|it| it.event.tenant_id == tenant && it.id() == token_id) else {
         return Ok(None);
     };
@@ -88,7 +78,7 @@ pub(super) fn covered_tokens(
     let head = super::head(store)?;
     let mut memory = RowCache::default();
     let writes = WriteSet::new(store, &mut memory);
-    let mut sessions = SessionCache::of_log(head.size.log());
+    let mut sessions = SessionCache::for_log(head.size.log());
     let case = writes.read::<CaseRow>(Table::ContainmentCases, &containment_id.to_be_bytes())?;
     let began = case.map_or(u64::MAX, |it| it.began_unix_ns);
 
@@ -100,7 +90,7 @@ pub(super) fn covered_tokens(
             continue;
         }
         let parsed = parsed_entry(store, EntryIndex(row.index))?;
-        let Some(token) = parsed.as_ref().and_then(LoggedToken::of) else {
+        let Some(token) = parsed.as_ref().and_then(LoggedToken::from_entry) else {
             is_whole = false;
             continue;
         };
@@ -138,7 +128,7 @@ struct LoggedToken<'a> {
 }
 
 impl<'a> LoggedToken<'a> {
-    fn of(entry: &'a ParsedEntry) -> Option<Self> {
+    fn from_entry(entry: &'a ParsedEntry) -> Option<Self> {
         let Some(Body::Event(recorded)) = &entry.core.body else {
             return None;
         };
@@ -161,7 +151,7 @@ impl<'a> LoggedToken<'a> {
         let mut memory = RowCache::default();
         let writes = WriteSet::new(store, &mut memory);
         let mut sessions = SessionCache::default();
-        let mut check = CallCheck::of_store(&mut sessions, &writes)?;
+        let mut check = CallCheck::load(&mut sessions, &writes)?;
 
         // Only the report that has used an approval names it.
         let first_report = match self.decision.same_call_as {

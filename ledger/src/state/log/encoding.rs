@@ -107,7 +107,8 @@ pub(super) fn other(out: &mut Vec<u8>, core: &v1::EntryCore) -> EntryLayout {
 /// Writes the entry of an event.
 pub(super) fn event(
     out: &mut Vec<u8>,
-    (index, now): (EntryIndex, UnixNanos),
+    index: EntryIndex,
+    now: UnixNanos,
     session: Option<&Position<'_>>,
     recorded: &EventEntry<'_>,
 ) -> EntryLayout {
@@ -274,7 +275,7 @@ mod tests {
                let core = v1::EntryCore { tenant_id: String::new(), index: two, committed_unix_ns: one, session, decision: Some(decision.clone()), body };
                let (facts, rule_set) = (&v1::Facts::default(), has_rules.then_some(Hash([6; 32])));
                let recorded = EventEntry { event: &v1::Event::default(), exact: &exact, statement: &statement, offset, decision: &decision, facts, rule_set };
-               compare(&core, |out| event(out, (EntryIndex(two), UnixNanos(one)), position().as_ref(), &recorded));
+               compare(&core, |out| event(out, EntryIndex(two), UnixNanos(one), position().as_ref(), &recorded));
                compare(&core, |out| other(out, &core));
            }
        }

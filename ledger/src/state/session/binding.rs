@@ -18,7 +18,7 @@ pub(crate) struct SessionClaim<'a> {
 
 impl<'a> SessionClaim<'a> {
     /// Reads the claim of an event; `None` for an event without a session.
-    pub(crate) fn of(event: &'a v1::Event) -> Option<Self> {
+    pub(crate) fn from_event(event: &'a v1::Event) -> Option<Self> {
         let session = event.session.as_ref()?;
         let attribution = event.attribution.as_ref();
         Some(Self {

@@ -37,7 +37,11 @@ impl OpenSession {
     }
 
     /// Records a credential that a self-reported event names.
-    pub(crate) fn note_reported_use(&mut self, writes: &mut WriteSet<'_>, credential_id: &String) {
+    pub(crate) fn record_reported_use(
+        &mut self,
+        writes: &mut WriteSet<'_>,
+        credential_id: &String,
+    ) {
         let reported = &mut self.uses.reported_credentials;
         if reported.contains(credential_id) || self.uses.credentials.contains(credential_id) {
             return;
@@ -57,7 +61,7 @@ impl OpenSession {
 
     /// Records credentials and agent instances up to the limit, and returns those that are new to
     /// the session.
-    pub(crate) fn note_uses<'a>(
+    pub(crate) fn record_uses<'a>(
         &mut self,
         writes: &mut WriteSet<'_>,
         shown: &'a [(v1::TargetKind, String)],
@@ -197,7 +201,7 @@ impl OpenSession {
     }
 
     /// Records the digest of an event's parent, attribution and vantage. Returns whether it is new.
-    pub(crate) fn note_identity(&mut self, writes: &mut WriteSet<'_>, digest: &[u8]) -> bool {
+    pub(crate) fn record_identity(&mut self, writes: &mut WriteSet<'_>, digest: &[u8]) -> bool {
         let known = &mut self.uses.identity_digests;
         if known.iter().any(|known| known == digest) {
             return false;

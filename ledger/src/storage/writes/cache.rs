@@ -51,12 +51,12 @@ pub(super) struct Rows {
 )]
 impl RowCache {
     #[inline]
-    pub(super) fn of(&self, table: Table) -> &Rows {
+    pub(super) fn rows(&self, table: Table) -> &Rows {
         &self.tables[table as usize]
     }
 
     #[inline]
-    pub(super) fn of_mut(&mut self, table: Table) -> &mut Rows {
+    pub(super) fn rows_mut(&mut self, table: Table) -> &mut Rows {
         &mut self.tables[table as usize]
     }
 
@@ -93,7 +93,7 @@ impl RowCache {
     }
 
     /// Notes the first entry of the apply that has begun.
-    pub(super) fn note_next(&mut self, next: EntryIndex) {
+    pub(super) fn set_next(&mut self, next: EntryIndex) {
         if !self.always_asks {
             self.complete_from.get_or_insert(next);
         }
@@ -145,7 +145,7 @@ impl Rows {
     }
 
     #[inline]
-    pub(super) fn note_written(&mut self, row_id: RowId) {
+    pub(super) fn mark_written(&mut self, row_id: RowId) {
         if self.written.last() != Some(&row_id) {
             self.written.push(row_id);
         }
@@ -177,7 +177,7 @@ impl NameDigestCache {
             return *known;
         }
 
-        let member = Member::of(name);
+        let member = Member::from_name(name);
         if name.len() <= NAME_BYTES_MAX {
             if self.0.len() >= NAMES_MAX {
                 self.0.clear();

@@ -256,7 +256,7 @@ impl OpenLog {
 
         let receipt = self.read(move |view| {
             view.check_covers(index)?;
-            let key = keys.of(&view.state).ok_or_else(|| {
+            let key = keys.for_state(&view.state).ok_or_else(|| {
                 retryable_status(
                     Reason::NotPublished,
                     "this node does not have the key of this log yet",
@@ -350,7 +350,7 @@ impl OpenLog {
                 })?;
             tenant_id = registration.tenant_id;
         }
-        let scope = TenantScope::of(&tenant_id);
+        let scope = TenantScope::from_name(&tenant_id);
         self.check_role(&caller, Rpc::GetRegistrations, scope)?;
 
         self.read(move |view| view.registrations(&id, &passkey_operator_ids))

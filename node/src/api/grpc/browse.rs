@@ -183,7 +183,7 @@ impl LogRouter {
             let log = log.clone();
             let tenant_id = tenant_id.clone();
             async move {
-                log.read(move |view| of_tenant(view, &chunk, &tenant_id))
+                log.read(move |view| tenant_response(view, &chunk, &tenant_id))
                     .await
             }
         });
@@ -205,7 +205,7 @@ impl LogRouter {
     }
 }
 
-fn of_tenant(
+fn tenant_response(
     view: &CheckpointView,
     chunk: &v1::ReadEntriesResponse,
     wanted: &str,

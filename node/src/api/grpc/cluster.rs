@@ -228,7 +228,7 @@ impl LogRouter {
         let api = self.node()?;
         let caller = caller(&request)?;
         let tenant = request.into_inner().tenant_id;
-        let scope = TenantScope::of(&tenant);
+        let scope = TenantScope::from_name(&tenant);
         api.check_role(&caller, Rpc::ListLossReports, scope)?;
 
         let state = api.state.view();

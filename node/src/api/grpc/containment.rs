@@ -175,7 +175,7 @@ struct ContainmentWatcher {
 impl ContainmentWatcher {
     /// A role that was revoked ends the stream within a heartbeat.
     fn check(&self) -> Result<(), Status> {
-        let scope = TenantScope::of(&self.tenant);
+        let scope = TenantScope::from_name(&self.tenant);
         self.api
             .check_role(&self.caller, Rpc::WatchContainment, scope)
     }
@@ -283,7 +283,7 @@ mod tests {
             applied: None,
             tree_size: TreeSize(0),
             last_committed: UnixNanos(0),
-            taken: TreeSize(0),
+            restored_size: TreeSize(0),
             installed: 0,
             committed: TreeSize(0),
             containment_generation: 0,

@@ -177,7 +177,7 @@ impl NodeContext {
         request: Request<ListUnresolvedRequest>,
     ) -> Result<ListUnresolvedResponse, Status> {
         let (caller, request) = authenticate(request)?;
-        let scope = TenantScope::of(&request.tenant_id);
+        let scope = TenantScope::from_name(&request.tenant_id);
         self.check_role(&caller, Rpc::ListUnresolved, scope)?;
 
         let limit = page(request.page_size)?;

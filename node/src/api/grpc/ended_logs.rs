@@ -60,7 +60,7 @@ impl NodeContext {
 
     /// Handles an item that is not signed for the newest log. If an ended log accepted it, the
     /// retry gets the original response.
-    pub(super) async fn of_ended_log(
+    pub(super) async fn answer_from_ended_log(
         &self,
         item: item::Item,
         forged: Refusal,

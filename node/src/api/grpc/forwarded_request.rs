@@ -15,7 +15,7 @@ pub(super) enum ForwardedRequest {
 }
 
 impl ForwardedRequest {
-    pub(super) fn of(item: &Item) -> Self {
+    pub(super) fn from_item(item: &Item) -> Self {
         match item {
             Item::Command(command) => Self::Command(Box::new(command.clone())),
             Item::Batch(batch) => Self::Batch(v1::BatchPosition {
@@ -111,7 +111,7 @@ mod tests {
                 sequence,
                 ..Default::default()
             };
-            ForwardedRequest::of(&Item::Batch(batch))
+            ForwardedRequest::from_item(&Item::Batch(batch))
                 .is_answered_by(&state, &response)
                 .unwrap()
         };

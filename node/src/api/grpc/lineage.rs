@@ -209,7 +209,7 @@ impl LineageResponder {
             Ok(view) => view,
             Err(status) => return drop(resolved.send(Err(status))),
         };
-        let consistent = ConsistentView::of(&log, &state);
+        let consistent = ConsistentView::new(&log, &state);
         let begun = consistent.as_ref().map_err(Clone::clone).and_then(|view| {
             let basis = LineageBasis {
                 note: view.published.note.clone(),
@@ -288,7 +288,7 @@ pub(super) struct ConsistentView<'a> {
 }
 
 impl<'a> ConsistentView<'a> {
-    pub(super) fn of(log: &OpenLog, state: &'a StateDb) -> Result<Self, Status> {
+    pub(super) fn new(log: &OpenLog, state: &'a StateDb) -> Result<Self, Status> {
         for _ in 0..VIEW_ATTEMPTS_MAX {
             let published = log.view()?.published;
             let frozen = state.frozen();

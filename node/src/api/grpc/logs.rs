@@ -244,7 +244,7 @@ impl LogRouter {
             let (state, from) = (&*ended.state, &request.from_key[..]);
             let rows = if request.starting_state {
                 let all = ended.starting_state();
-                all.and_then(|all| all.page(state, (table, from), STATE_PAGE_BYTES))
+                all.and_then(|all| all.page(state, table, from, STATE_PAGE_BYTES))
             } else {
                 let all = ended.inheritance();
                 all.and_then(|all| all.prove(state, table, from, limit))

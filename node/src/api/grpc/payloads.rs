@@ -86,7 +86,7 @@ impl NodeContext {
 
     /// Waits, with a timeout, until this node has applied an entry.
     async fn applied_through(&self, index: u64) -> Result<(), Status> {
-        self.waiters.note();
+        self.waiters.register();
 
         let mut progress = self.progress.clone();
         let applied = progress.wait_for(|current| current.tree_size > TreeSize(index));
@@ -142,7 +142,7 @@ fn find(
 ) -> Result<Option<CommittedPayload>, VaultError> {
     Ok(vault
         .entry_in_any_log(store, EntryIndex(index))?
-        .and_then(|entry| CommittedPayload::of(&entry, digest)))
+        .and_then(|entry| CommittedPayload::from_entry(&entry, digest)))
 }
 
 /// Sends responses at the reader's pace. A reader that reads nothing for [`SLOW_READER_TIMEOUT`]

@@ -62,7 +62,6 @@ pub(super) fn retry_stale_signature_check(status: Status, newest: &str) -> Statu
 }
 
 /// Maps a refusal by the state machine to a gRPC status.
-#[must_use]
 pub(super) fn refusal_status(refusal: &Refusal) -> Status {
     status_builder(refusal).status(refusal.to_string())
 }

@@ -61,8 +61,8 @@ impl NodeContext {
             Route::Node(leader) => leader,
         };
 
-        self.waiters.note();
-        let forwarded = ForwardedRequest::of(&item);
+        self.waiters.register();
+        let forwarded = ForwardedRequest::from_item(&item);
         let request = ProposeRequest {
             item: Some(Item { item: Some(item) }),
         };
@@ -107,7 +107,7 @@ impl NodeContext {
 
     /// Parses an item and checks its signatures, once, before it takes queue capacity.
     async fn prepare(&self, item: item::Item) -> Result<CheckedSubmission, Status> {
-        let cost = ParseCost::of(&item);
+        let cost = ParseCost::from_item(&item);
         let origin = self.newest_origin();
         let needs_check = self.needs_privacy_check(&item)?;
         let checked = run_by_cost(cost, move || {
@@ -126,7 +126,7 @@ impl NodeContext {
             // A signature covers the log's origin, so an item that was signed for an ended log
             // looks forged to the newest one.
             PreparedItem::Refused(forged @ Refusal::Forged { .. }) => {
-                let response = self.of_ended_log(item, forged).await;
+                let response = self.answer_from_ended_log(item, forged).await;
                 return response
                     .map(CheckedSubmission::Answered)
                     .map_err(|status| retry_stale_signature_check(status, &self.newest_origin()));
@@ -316,10 +316,10 @@ impl NodeContext {
         let waiters = self.waiters.clone();
         let (note_forwarded, mut forwarded) = mpsc::unbounded_channel();
         let batches = batches.inspect(move |batch| {
-            waiters.note();
+            waiters.register();
             if let Ok(item) = batch {
                 // The receiver is gone once the responses have ended.
-                drop(note_forwarded.send(ForwardedRequest::of(item)));
+                drop(note_forwarded.send(ForwardedRequest::from_item(item)));
             }
         });
         tokio::spawn(self.forwarding.clone().forward_stream(
@@ -362,7 +362,7 @@ enum ParseCost {
 }
 
 impl ParseCost {
-    fn of(item: &item::Item) -> Self {
+    fn from_item(item: &item::Item) -> Self {
         let item::Item::Batch(batch) = item else {
             return Self::Small;
         };
@@ -494,10 +494,10 @@ mod tests {
             batch(1, 64 << 10),
             item::Item::Command(v1::SignedCommand::default()),
         ] {
-            assert_eq!(ParseCost::of(&little), ParseCost::Small);
+            assert_eq!(ParseCost::from_item(&little), ParseCost::Small);
         }
         for much in [batch(129, 1), batch(1, (64 << 10) + 1), batch(4_096, 1)] {
-            assert_eq!(ParseCost::of(&much), ParseCost::Large);
+            assert_eq!(ParseCost::from_item(&much), ParseCost::Large);
         }
     }
 

@@ -163,7 +163,7 @@ impl OpenLog {
             frozen,
             published,
             commitment,
-        } = ConsistentView::of(self, &view.state)?;
+        } = ConsistentView::new(self, &view.state)?;
         let basis = LineageBasis {
             note: published.note,
             size: published.size,

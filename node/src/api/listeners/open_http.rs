@@ -77,7 +77,7 @@ async fn serve_one(
     limits: HttpLimits,
     shutdown: CancellationToken,
 ) {
-    let caller: Option<Caller> = Caller::of(connection.caller());
+    let caller: Option<Caller> = Caller::from_connection(connection.caller());
     let service = TowerToHyperService::new(routes.layer(Extension(caller)));
 
     let mut builder = auto::Builder::new(TokioExecutor::new());

@@ -30,7 +30,7 @@ pub(super) struct PartialMessageLimiter {
 
 impl PartialMessageLimiter {
     /// Creates a budget of `bytes`.
-    pub(super) fn of(bytes: usize) -> Self {
+    pub(super) fn new(bytes: usize) -> Self {
         Self {
             permits: Arc::new(Semaphore::new(bytes)),
         }
@@ -201,7 +201,7 @@ mod tests {
 
     #[tokio::test]
     async fn complete_messages_free_their_budget() {
-        let unfinished = PartialMessageLimiter::of(1_000);
+        let unfinished = PartialMessageLimiter::new(1_000);
         let halves = |_| [message(900)[..300].to_vec(), message(900)[300..].to_vec()];
         let body = counted(&unfinished, (0..10).flat_map(halves).collect());
         assert_eq!(body.collect().await.unwrap().to_bytes().len(), 9_050);
@@ -210,7 +210,7 @@ mod tests {
 
     #[tokio::test]
     async fn over_budget_call_ends_and_frees_its_bytes() {
-        let unfinished = PartialMessageLimiter::of(3_000);
+        let unfinished = PartialMessageLimiter::new(3_000);
         let mut first = counted(&unfinished, vec![message(2_000)[..5].to_vec()]);
         first.frame().await.unwrap().unwrap();
         let error = counted(&unfinished, vec![message(2_000)[..5].to_vec()])

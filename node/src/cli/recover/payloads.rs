@@ -186,7 +186,8 @@ fn put(
         content,
     } in payloads
     {
-        let committed = entry(index)?.and_then(|entry| CommittedPayload::of(&entry, &digest));
+        let committed =
+            entry(index)?.and_then(|entry| CommittedPayload::from_entry(&entry, &digest));
         verified.extend(committed.map(|committed| VerifiedPayload {
             committed,
             plain: DecryptedPayload {
@@ -223,7 +224,7 @@ fn count_entry(
     counts: &mut PayloadCounts,
 ) -> Result<(), NodeError> {
     let stored = CommittedPayload::all_of(entry, |_, commitment| {
-        DroppedPayload::of(commitment).is_none()
+        DroppedPayload::from_commitment(commitment).is_none()
     });
     for payload in stored.iter().filter(|payload| payload.subject.is_some()) {
         if vault.is_wanted(&*store.view(), payload)? {

@@ -70,7 +70,7 @@ fn read_error(error: io::Error) -> NodeError {
 }
 
 impl Survivor {
-    pub(super) async fn of(config: &Config) -> Result<Self, NodeError> {
+    pub(super) async fn from_config(config: &Config) -> Result<Self, NodeError> {
         if !DataDir::is_initialised(&config.data_dir)? {
             return refuse(format!(
                 "{} is not the data directory of a node",

@@ -54,7 +54,7 @@ impl CertificateChain {
         let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
         let certificates = certificates.map_err(|_| ChainError::Unreadable)?;
         Ok(Self {
-            leaf: LeafCertificate::of(&certificates)?,
+            leaf: LeafCertificate::from_chain(&certificates)?,
             certificates,
         })
     }
@@ -78,7 +78,7 @@ impl CertificateChain {
 
 impl LeafCertificate {
     /// Reads the first certificate of a chain. Its signature is checked elsewhere.
-    pub(super) fn of(chain: &[CertificateDer<'_>]) -> Result<Self, ChainError> {
+    pub(super) fn from_chain(chain: &[CertificateDer<'_>]) -> Result<Self, ChainError> {
         let first = chain.first().ok_or(ChainError::Unreadable)?;
         let (_, parsed) = X509Certificate::from_der(first).map_err(|_| ChainError::Unreadable)?;
         let names = parsed
@@ -95,7 +95,7 @@ impl LeafCertificate {
         Ok(Self {
             key,
             names,
-            identity: SpiffeId::of_certificate(first).ok(),
+            identity: SpiffeId::from_certificate(first).ok(),
             not_after,
         })
     }

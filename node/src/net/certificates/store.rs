@@ -54,7 +54,7 @@ impl CertificateStore {
             let Some(slot) = slot_of(&path) else { continue };
             match fs::read(&path).map(|pem| CertificateChain::parse(&pem)) {
                 Ok(Ok(chain)) if chain.leaf.key == slot.1 => {
-                    drop(known.insert(slot, CertificateMetadata::of(&chain)))
+                    drop(known.insert(slot, CertificateMetadata::from_chain(&chain)))
                 }
                 Ok(Ok(_) | Err(_)) | Err(_) => {
                     tracing::warn!(path = %path.display(), "a file is not the certificate that its name says")
@@ -82,7 +82,8 @@ impl CertificateStore {
             Some(_) | None => (),
         }
         durable::replace(&self.path(slot), &chain.encode())?;
-        self.known.insert(slot, CertificateMetadata::of(chain));
+        self.known
+            .insert(slot, CertificateMetadata::from_chain(chain));
         Ok(())
     }
 
@@ -122,7 +123,7 @@ impl CertificateStore {
 }
 
 impl CertificateMetadata {
-    fn of(chain: &CertificateChain) -> Self {
+    fn from_chain(chain: &CertificateChain) -> Self {
         Self {
             identity: chain.leaf.title(),
             not_after: chain.leaf.not_after,

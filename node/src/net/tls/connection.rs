@@ -43,7 +43,6 @@ pub struct Caller {
 
 impl Caller {
     /// Returns the certificate, if it had expired when the connection began.
-    #[must_use]
     pub fn expired_certificate(&self) -> Option<&PresentedCertificate> {
         let certificate = self.certificate.as_deref();
         certificate.filter(|_| self.identity.is_none())
@@ -66,7 +65,7 @@ impl PresentedCertificate {
         let validity = parsed.validity();
         let key = digest(&SHA256, parsed.public_key().raw);
         Some(Self {
-            holder: SpiffeId::of_certificate(certificate).ok()?,
+            holder: SpiffeId::from_certificate(certificate).ok()?,
             key: key.as_ref().try_into().ok()?,
             not_before_unix_s: validity.not_before.timestamp().max(0).cast_unsigned(),
             not_after_unix_s: validity.not_after.timestamp().max(0).cast_unsigned(),
@@ -160,7 +159,6 @@ impl Connection {
     }
 
     /// Returns the remote end.
-    #[must_use]
     pub fn caller(&self) -> &Caller {
         &self.caller
     }

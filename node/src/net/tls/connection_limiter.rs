@@ -58,7 +58,6 @@ pub(super) struct ConnectionSlot {
 
 impl ConnectionLimiter {
     /// Creates a limiter with this capacity, at least 1.
-    #[must_use]
     pub fn new(capacity: usize) -> Arc<Self> {
         Arc::new(Self {
             capacity: capacity.max(1),
@@ -68,7 +67,6 @@ impl ConnectionLimiter {
     }
 
     /// Returns the capacity.
-    #[must_use]
     pub fn capacity(&self) -> usize {
         self.capacity
     }

@@ -124,7 +124,7 @@ impl Credentials {
         let id = loaded
             .chain
             .first()
-            .map_or(Err(SpiffeError::Unparsable), SpiffeId::of_certificate);
+            .map_or(Err(SpiffeError::Unparsable), SpiffeId::from_certificate);
         id.map_err(|source| CredentialsError::Nameless {
             path: self.files.certificate.clone(),
             source,

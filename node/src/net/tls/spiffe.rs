@@ -16,7 +16,6 @@ pub struct SpiffeId {
 /// Why a certificate has no usable SPIFFE id.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum SpiffeError {
-    /// The certificate cannot be parsed.
     #[error("the certificate cannot be parsed")]
     Unparsable,
     /// The certificate has no URI, or more than one.
@@ -28,7 +27,6 @@ pub enum SpiffeError {
     /// The URI is no SPIFFE id.
     #[error("{0:?} is not a SPIFFE id")]
     Malformed(String),
-    /// The id has no path.
     #[error(
         "the certificate names the whole trust domain {0}, but a workload's SPIFFE id needs a path"
     )]
@@ -68,7 +66,7 @@ impl SpiffeId {
     ///
     /// # Errors
     /// [`SpiffeError`] when the certificate does not carry exactly one SPIFFE id.
-    pub fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Self, SpiffeError> {
+    pub fn from_certificate(certificate: &CertificateDer<'_>) -> Result<Self, SpiffeError> {
         let (_, certificate) =
             X509Certificate::from_der(certificate).map_err(|_| SpiffeError::Unparsable)?;
         let names = certificate
@@ -109,7 +107,6 @@ impl SpiffeId {
     }
 
     /// Returns the trust domain.
-    #[must_use]
     pub fn trust_domain(&self) -> &str {
         self.text
             .get(SCHEME.len()..self.trust_domain_end)
@@ -117,13 +114,11 @@ impl SpiffeId {
     }
 
     /// Returns the path, with its leading slash; empty when there is none.
-    #[must_use]
     pub fn path(&self) -> &str {
         self.text.get(self.trust_domain_end..).unwrap_or_default()
     }
 
     /// Returns the node's name, when this names a node.
-    #[must_use]
     pub fn node_name(&self) -> Option<&str> {
         self.path()
             .strip_prefix("/node/")
@@ -131,7 +126,6 @@ impl SpiffeId {
     }
 
     /// Returns the whole id.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
     }

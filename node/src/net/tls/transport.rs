@@ -38,7 +38,6 @@ pub enum Transport {
 /// Why a member cannot be addressed.
 #[derive(Clone, Debug, Error)]
 pub enum AddressError {
-    /// Its address is no `host:port`.
     #[error("{address:?} of node {name} is not host:port")]
     Malformed {
         /// Name of the node.

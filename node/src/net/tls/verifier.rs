@@ -56,7 +56,7 @@ impl ServerCertVerifier for NodeVerifier {
             now,
             self.algorithms.all,
         )?;
-        match SpiffeId::of_certificate(end_entity) {
+        match SpiffeId::from_certificate(end_entity) {
             Ok(found) if found == self.expected => Ok(ServerCertVerified::assertion()),
             Ok(_) | Err(_) => Err(CertificateError::NotValidForName.into()),
         }

@@ -65,7 +65,7 @@ fn waiting(signal: Signal) -> QueuedMessage {
 }
 
 /// A message about a session of a person.
-fn of_session(kind: SignalKind, about: Target) -> QueuedMessage {
+fn session_message(kind: SignalKind, about: Target) -> QueuedMessage {
     waiting(Signal {
         kind: kind.into(),
         target: Some(about),
@@ -140,7 +140,7 @@ fn verification_is_about_the_stream_itself() {
 
 #[test]
 fn revoked_session_event_format() {
-    let of = of_session(
+    let of = session_message(
         SignalKind::SessionRevoked,
         target(TargetKind::Session, "run-42"),
     );
@@ -162,8 +162,8 @@ fn revoked_session_event_format() {
 #[test]
 fn credential_event_format() {
     let token = target(TargetKind::Credential, "tok-7");
-    let mut narrowed = of_session(SignalKind::TokenClaimsChange, token.clone());
-    let revoked = of_session(SignalKind::CredentialChange, token.clone());
+    let mut narrowed = session_message(SignalKind::TokenClaimsChange, token.clone());
+    let revoked = session_message(SignalKind::CredentialChange, token.clone());
     assert_eq!(
         shown(SubjectForm::Simple, &narrowed),
         shown(SubjectForm::Simple, &revoked),
@@ -179,7 +179,7 @@ fn credential_event_format() {
         "revoked_with_its_session",
         shown(
             SubjectForm::Simple,
-            &of_session(SignalKind::CredentialChange, token.clone())
+            &session_message(SignalKind::CredentialChange, token.clone())
         )
     );
     insta::assert_snapshot!(

@@ -64,7 +64,6 @@ pub enum RaftLogError {
         /// Log id of the mark.
         mark: LogId,
     },
-    /// The Raft log ends before the mark: the disk lost records that this node had acknowledged.
     #[error(
         "the Raft log ends at {}, but {mark} was acknowledged: the disk lost records; {REPLACE}",
         show(last)
@@ -141,7 +140,6 @@ pub enum RaftLogError {
         /// The encoder's error.
         source: serde_json::Error,
     },
-    /// The writer thread could not be started.
     #[error("the Raft log's writer thread could not be started: {source}")]
     Thread {
         /// The operating system's error.

@@ -76,7 +76,7 @@ enum MarkSlot {
 
 impl MarkSlot {
     /// Returns the slot for `generation`.
-    fn of(generation: u64) -> Self {
+    fn for_generation(generation: u64) -> Self {
         if generation.is_multiple_of(2) {
             Self::First
         } else {
@@ -159,9 +159,10 @@ impl HighWaterFile {
     pub(super) fn raise(&mut self, mark: &HighWaterMark) -> Result<(), RaftLogError> {
         let generation = self.generation.saturating_add(1);
         self.is_ahead = true;
-        let written = self
-            .file
-            .write_all_at(&encode(generation, mark), MarkSlot::of(generation).offset());
+        let written = self.file.write_all_at(
+            &encode(generation, mark),
+            MarkSlot::for_generation(generation).offset(),
+        );
         written.map_err(|source| file_error("writing", &self.path, source))
     }
 

@@ -272,9 +272,13 @@ impl RaftLogWriter {
 
         // In this order, so that readers find each entry in one place or the other.
         self.publish_bounds();
-        self.requests
-            .unsynced
-            .send_modify(|unsynced| drop(unsynced.drain(..entries.len())));
+        self.requests.unsynced.send_modify(|unsynced| {
+            assert!(
+                unsynced.len() >= entries.len(),
+                "only this thread takes entries from the queue"
+            );
+            unsynced.drain(..entries.len());
+        });
         Ok(())
     }
 
@@ -326,6 +330,7 @@ impl RaftLogWriter {
             .state
             .purged
             .map_or(0, |at| at.log_id.index.saturating_add(1));
+        assert!(first <= after, "the purged part of the log only grows");
         let takes_all = self.state.tip.next_index() <= after;
         self.state.sizes.drop_front(after.saturating_sub(first));
         self.state.purged = Some(purged);

@@ -46,7 +46,6 @@ pub enum ApplyError {
     /// The order to end the log does not fit the state.
     #[error("the next log cannot begin: {0}")]
     NoSuccessor(Box<Refusal>),
-    /// The apply thread could not be started.
     #[error("the apply thread could not be started: {source}")]
     Thread {
         /// The operating system's error.
@@ -312,7 +311,7 @@ impl Applier {
 
         self.writer.written_under(self.ledger.apply_version())?;
         if let Some(tally) = &mut self.tally {
-            tally.note(&self.ledger.written().collect());
+            tally.mark_stale(&self.ledger.written().collect());
         }
         self.writer.commit(self.ledger.written(), log_id, None)?;
         Ok(outcomes)
@@ -321,7 +320,7 @@ impl Applier {
     fn install(&mut self, meta: &SnapshotMeta, files: &SnapshotFiles) -> Result<(), ApplyError> {
         // Set before readers can see the new state, so that they know that it came from a snapshot.
         self.progress
-            .send_modify(|progress| progress.taken = TreeSize(u64::MAX));
+            .send_modify(|progress| progress.restored_size = TreeSize(u64::MAX));
         self.writer.install(meta, files)?;
         self.reopen()?;
         self.succeed_if_ended()
@@ -354,7 +353,7 @@ impl Applier {
 
         // As for a snapshot, this is set before readers can see the new state.
         self.progress
-            .send_modify(|progress| progress.taken = TreeSize(u64::MAX));
+            .send_modify(|progress| progress.restored_size = TreeSize(u64::MAX));
         self.writer.succeed(changes)?;
         self.reopen()?;
         tracing::info!(origin = self.ledger.origin(), took = ?began.elapsed(), "the next log has begun");
@@ -386,8 +385,8 @@ impl Applier {
 /// them, and the facts of events.
 fn opened(state: &StateDb) -> Result<Ledger, StoreFault> {
     let mut ledger = Ledger::open(state)?;
-    ledger.note_keys();
-    ledger.note_facts();
+    ledger.collect_keys();
+    ledger.collect_facts();
     Ok(ledger)
 }
 

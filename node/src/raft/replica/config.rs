@@ -30,7 +30,6 @@ impl RaftTimeouts {
 
     /// Takes a heartbeat interval of 100 to 1,000 ms. Beyond that, the fixed timeouts of connecting
     /// and cosigning would be too short.
-    #[must_use]
     pub fn new(heartbeat_ms: u64) -> Option<Self> {
         (100..=1_000).contains(&heartbeat_ms).then(|| Self {
             heartbeat: Duration::from_millis(heartbeat_ms),
@@ -38,7 +37,7 @@ impl RaftTimeouts {
     }
 
     /// Returns those that Raft was started with.
-    pub(crate) fn of(raft: &Raft<impl Machine>) -> Self {
+    pub(crate) fn from_raft(raft: &Raft<impl Machine>) -> Self {
         Self {
             heartbeat: Duration::from_millis(raft.config().heartbeat_interval),
         }
@@ -58,7 +57,6 @@ impl RaftTimeouts {
     /// The leader lease: after hearing from its leader, a node votes for no other node for this
     /// long. It is the longest election timeout, and a heartbeat's timeout: a later answer renews
     /// nothing.
-    #[must_use]
     pub fn lease(self) -> Duration {
         self.heartbeat * 16 / 5
     }
@@ -70,7 +68,6 @@ impl RaftTimeouts {
 
     /// How long a quorum may be silent before the leader counts as having lost it. Usually longer
     /// than a slow disk takes.
-    #[must_use]
     pub fn quorum(self) -> Duration {
         self.heartbeat * 8
     }
@@ -101,7 +98,6 @@ impl SnapshotEntries {
     pub const DEFAULT: Self = Self(20_000);
 
     /// Takes 100 to 1,000,000 entries.
-    #[must_use]
     pub fn new(entries: u64) -> Option<Self> {
         (100..=1_000_000)
             .contains(&entries)

@@ -17,7 +17,7 @@ pub struct Progress {
     pub last_committed: UnixNanos,
     /// How many of them this process did not apply itself: what the state held when it was opened,
     /// or what came in a snapshot. The greatest number while one is being installed.
-    pub taken: TreeSize,
+    pub restored_size: TreeSize,
     /// Rises with every snapshot that this process installed: two of them may hold as many entries.
     pub installed: u64,
     /// Entries that the newest state commitment in the log covers.
@@ -60,7 +60,7 @@ impl Progress {
             tree_size,
             apply_version: ledger.apply_version(),
             last_committed,
-            taken: tree_size,
+            restored_size: tree_size,
             installed: 0,
             committed: ledger.committed(),
             containment_generation: 0,

@@ -125,7 +125,7 @@ impl RecentFacts {
 mod tests {
     use super::*;
 
-    fn of(indexes: std::ops::Range<u64>, bytes: usize) -> RecentFacts {
+    fn recent_facts(indexes: std::ops::Range<u64>, bytes: usize) -> RecentFacts {
         let facts = RecentFacts::default();
         facts.extend(
             indexes
@@ -145,22 +145,25 @@ mod tests {
     #[test]
     fn newest_facts_stay_within_both_limits() {
         let most = RECENT_EVENTS_MAX as u64;
-        assert_eq!(indexes(&of(0..most + 5, 1)), Vec::from_iter(5..most + 5));
-        assert_eq!(indexes(&of(0..9, BYTES_MAX / 2)), [7, 8]);
+        assert_eq!(
+            indexes(&recent_facts(0..most + 5, 1)),
+            Vec::from_iter(5..most + 5)
+        );
+        assert_eq!(indexes(&recent_facts(0..9, BYTES_MAX / 2)), [7, 8]);
     }
 
     #[test]
     fn restart_merges_facts_and_ignores_damage() {
         let directory = tempfile::tempdir().unwrap();
-        of(1..4, 9).save(directory.path()).unwrap();
-        let restarted = of(3..6, 9);
+        recent_facts(1..4, 9).save(directory.path()).unwrap();
+        let restarted = recent_facts(3..6, 9);
         restarted.load(directory.path());
         assert_eq!(indexes(&restarted), [1, 2, 3, 4, 5]);
 
         let mut file = fs::read(directory.path().join(FILE)).unwrap();
         file[8] ^= 1;
         fs::write(directory.path().join(FILE), file).unwrap();
-        let restarted = of(3..6, 9);
+        let restarted = recent_facts(3..6, 9);
         restarted.load(directory.path());
         assert_eq!(indexes(&restarted), [3, 4, 5]);
     }

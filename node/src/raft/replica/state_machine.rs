@@ -86,13 +86,11 @@ impl StateMachine {
     }
 
     /// Returns how far this node has applied, now and as it changes.
-    #[must_use]
     pub fn progress(&self) -> watch::Receiver<Progress> {
         self.progress.clone()
     }
 
     /// Subscribes to the results of future applies.
-    #[must_use]
     pub fn applies(&self) -> ApplyFeed {
         ApplyFeed {
             states: self.states.subscribe(),
@@ -103,7 +101,6 @@ impl StateMachine {
     }
 
     /// Returns the handle that prepares for the end of the log.
-    #[must_use]
     pub fn tallying(&self) -> TallyHandle {
         TallyHandle(self.applier.clone())
     }

@@ -198,7 +198,6 @@ pub(super) fn parse_take_over_request(
 }
 
 /// Encodes a vote request.
-#[must_use]
 pub fn vote_request(request: &VoteRequest<TypeConfig>) -> peer::VoteRequest {
     peer::VoteRequest {
         vote: Some(vote(request.vote)),

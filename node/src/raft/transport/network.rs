@@ -61,7 +61,6 @@ pub struct PeerNetwork {
 
 impl PeerNetwork {
     /// Creates the network from the transport, and the peers' data directory ids.
-    #[must_use]
     pub fn new(transport: Transport, timeouts: RaftTimeouts, directories: DirectoryIds) -> Self {
         Self {
             transport,
@@ -73,7 +72,6 @@ impl PeerNetwork {
     }
 
     /// Calls the members at their configured addresses.
-    #[must_use]
     pub fn with_addresses(self, addresses: AddressBook) -> Self {
         Self { addresses, ..self }
     }
@@ -243,7 +241,7 @@ impl PeerConnection {
         Ok(convert::parse_vote_response(response).map_err(|error| unusable(&error))?)
     }
 
-    fn note<T>(&self, result: &RpcResult<T>) {
+    fn record_result<T>(&self, result: &RpcResult<T>) {
         match result {
             Ok(_) => self.reach.succeeded(),
             Err(error) => self.reach.failed(error),
@@ -272,7 +270,7 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         let timeout = self.stream_timeout.unwrap_or(self.heartbeat_timeout);
         let result = self.append(rpc, timeout).await;
 
-        self.note(&result);
+        self.record_result(&result);
         result
     }
 
@@ -293,7 +291,7 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         let responses = stream::once(connection.open_stream(sent)).try_flatten();
 
         let results = pipeline(appends, requests, responses.boxed(), timeout);
-        let results = results.inspect(move |result| connection.note(result));
+        let results = results.inspect(move |result| connection.record_result(result));
         Box::pin(async move { Ok(results.boxed()) })
     }
 

@@ -30,7 +30,6 @@ const CHUNK_QUEUE_CAPACITY: usize = 4;
 /// Why a snapshot transfer failed.
 #[derive(Debug, Error)]
 pub enum TransferError {
-    /// The stream broke off.
     #[error("the stream broke off: {0}")]
     Broken(#[from] Box<Status>),
     /// The parts arrived in an invalid order.

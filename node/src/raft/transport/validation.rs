@@ -13,7 +13,6 @@ use crate::raft_types::{LogId, TypeConfig, Vote};
 /// Why a message is not a part of the log of the leader that it names.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum InvalidLog {
-    /// A leader's log has no entry of a later leader.
     #[error("entry {entry} is from a later leader than the sender's vote {vote}")]
     LaterLeader {
         /// The entry.

@@ -75,7 +75,8 @@ impl BackupReader {
             self.replay_log(
                 &mut replay,
                 logs::first(log)..size,
-                (&mut shared, &keys),
+                &mut shared,
+                &keys,
                 &is_cancelled,
             )?;
             if *stored == size {
@@ -93,7 +94,8 @@ impl BackupReader {
         &self,
         replay: &mut Replay<S>,
         range: Range<u64>,
-        (shared, keys): (&mut SharedState, &RecentKeys),
+        shared: &mut SharedState,
+        keys: &RecentKeys,
         is_cancelled: &impl Fn() -> bool,
     ) -> io::Result<()> {
         let log = logs::log_of(range.start);

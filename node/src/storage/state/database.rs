@@ -143,10 +143,13 @@ impl StateDb {
         let families = Table::ALL.into_iter().map(|table| {
             (
                 table.name(),
-                swept(table, &sweep, options::of_table(&caches.blocks, table)),
+                swept(table, &sweep, options::table_options(&caches.blocks, table)),
             )
         });
-        let families = families.chain([(POSITION, options::of_table(&caches.blocks, Table::Head))]);
+        let families = families.chain([(
+            POSITION,
+            options::table_options(&caches.blocks, Table::Head),
+        )]);
         let families = families.map(|(name, options)| ColumnFamilyDescriptor::new(name, options));
 
         let db = open(
@@ -194,19 +197,16 @@ impl StateDb {
     }
 
     /// Returns the log of this state, unless it is the first.
-    #[must_use]
     pub fn successor(&self) -> Option<&Successor> {
         self.successor.as_ref()
     }
 
     /// Returns the number of the log.
-    #[must_use]
     pub fn log(&self) -> u32 {
         self.successor.as_ref().map_or(0, |successor| successor.log)
     }
 
     /// Returns the origin of the log, given that of the first one.
-    #[must_use]
     pub fn origin(&self, first: &Arc<str>) -> Arc<str> {
         Arc::clone(
             self.successor
@@ -249,9 +249,6 @@ impl StateDb {
     ///
     /// On return: readers see them. They are not durable: after a crash they are rebuilt from the
     /// entries.
-    ///
-    /// # Errors
-    /// [`StoreError`] when the database fails.
     pub fn write_own(&self, changes: Changes) -> Result<(), StoreError> {
         debug_assert!(
             changes
@@ -266,9 +263,6 @@ impl StateDb {
     /// Clears the node-local tables.
     ///
     /// On return: readers see none of their rows. A crash may bring all of them back.
-    ///
-    /// # Errors
-    /// [`StoreError`] when the database fails.
     pub fn forget_own(&self) -> Result<(), StoreError> {
         self.forget(&Table::OF_ONE_NODE)
     }
@@ -282,9 +276,6 @@ impl StateDb {
     }
 
     /// Clears tables, as [`Self::forget_own`] does.
-    ///
-    /// # Errors
-    /// [`StoreError`] when the database fails.
     pub(crate) fn forget(&self, tables: &[Table]) -> Result<(), StoreError> {
         self.drain_all()?;
 
@@ -348,7 +339,6 @@ impl StateDb {
     }
 
     /// Returns a point-in-time view of the state.
-    #[must_use]
     pub fn frozen(&self) -> FrozenState<'_> {
         // Under the locks, so that the database is not ahead of the layers.
         let index_layers = self.index_buffer.layers();

@@ -120,13 +120,15 @@ impl EndedLog {
     /// Returns the rows that the log left to its successor. The first call reads all of them.
     pub(crate) fn inheritance(&self) -> Result<Arc<Inheritance>, StoreFault> {
         cached(&self.inheritance, || {
-            Inheritance::of(&*self.state, ChunkHasher::default())
+            Inheritance::load(&*self.state, ChunkHasher::default())
         })
     }
 
     /// Returns the selection of rows from which its successor can be derived.
     pub(crate) fn starting_state(&self) -> Result<Arc<StartingState>, StoreFault> {
-        cached(&self.starting_state, || StartingState::of(&*self.state))
+        cached(&self.starting_state, || {
+            StartingState::from_ended(&*self.state)
+        })
     }
 }
 

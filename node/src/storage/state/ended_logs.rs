@@ -59,7 +59,6 @@ impl EndedLogs {
 
     /// Returns the numbers of the logs before `newest` that it serves, from its disk or from the shared
     /// directory.
-    #[must_use]
     pub fn before(&self, newest: u32) -> BTreeSet<u32> {
         let shared = self.shared.served().into_iter().filter(|log| *log < newest);
         self.own(newest).into_iter().chain(shared).collect()

@@ -40,6 +40,13 @@ const WRITER_TIMEOUT: Duration = Duration::from_mins(2);
 #[derive(Clone, Debug)]
 pub(crate) struct SharedDir(pub(crate) PathBuf);
 
+/// Whether a node has finished writing a folder.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FolderState {
+    Finished,
+    Unfinished,
+}
+
 impl SharedDir {
     /// Returns whether the directory has its marker. It is an error if there is no directory.
     pub(crate) fn is_marked(&self) -> io::Result<bool> {
@@ -49,7 +56,7 @@ impl SharedDir {
 
     /// Returns the finished copies of a log, in the same order on every node.
     pub(crate) fn copies(&self, end: &v1::Predecessor) -> io::Result<Vec<PathBuf>> {
-        self.folders(end, true)
+        self.folders(end, FolderState::Finished)
     }
 
     /// Opens the first copy of a log that looks intact.
@@ -64,7 +71,10 @@ impl SharedDir {
     /// Tries to delete what this writer has left unfinished. Returns whether another one is at work.
     pub(crate) fn clean(&self, end: &v1::Predecessor, writer: &str) -> Result<bool, StoreError> {
         let mut is_busy = false;
-        for folder in self.folders(end, false).map_err(failed(&self.0))? {
+        for folder in self
+            .folders(end, FolderState::Unfinished)
+            .map_err(failed(&self.0))?
+        {
             let name = folder.file_name().unwrap_or_default().to_string_lossy();
             if !name.starts_with(writer) {
                 is_busy |= has_changed_lately(&folder);
@@ -148,7 +158,11 @@ impl SharedDir {
         Ok(false)
     }
 
-    fn folders(&self, end: &v1::Predecessor, is_finished: bool) -> io::Result<Vec<PathBuf>> {
+    fn folders(
+        &self,
+        end: &v1::Predecessor,
+        folder_state: FolderState,
+    ) -> io::Result<Vec<PathBuf>> {
         let listed = match fs::read_dir(self.folder(end)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             listed => listed?,
@@ -161,7 +175,7 @@ impl SharedDir {
             // What cannot be read may be a finished copy, so it is checked, and never cleaned.
             let is_file = fs::metadata(&path).is_ok_and(|it| !it.is_dir());
             let is_unfinished = matches!(listed_files(&path), Ok(None));
-            if !is_file && is_unfinished != is_finished {
+            if !is_file && is_unfinished == (folder_state == FolderState::Unfinished) {
                 folders.push(path);
             }
         }

@@ -77,13 +77,11 @@ impl SnapshotFiles {
 
     /// Refers to files under a path that this value does not own: nothing there is created, read or
     /// removed.
-    #[must_use]
     pub fn named(path: PathBuf) -> Self {
         Self::new(Arc::new(Directory::persistent(path)))
     }
 
     /// Returns the directory's path.
-    #[must_use]
     pub fn path(&self) -> &Path {
         self.directory.path()
     }
@@ -117,7 +115,6 @@ impl SnapshotFiles {
     }
 
     /// Returns the path for a file name; `None` if it is not a valid snapshot file name.
-    #[must_use]
     pub fn path_of(&self, name: &str) -> Option<PathBuf> {
         is_snapshot_file(name).then(|| self.directory.path().join(name))
     }
@@ -125,9 +122,6 @@ impl SnapshotFiles {
     /// Makes the received files durable. Each table was fsynced when it had arrived.
     ///
     /// On return: they and their names are on the disk.
-    ///
-    /// # Errors
-    /// [`StoreError::File`] when the disk fails.
     pub fn sync(&self) -> Result<(), StoreError> {
         self.directory.sync()
     }

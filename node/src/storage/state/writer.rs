@@ -23,7 +23,6 @@ impl StateWriter {
     }
 
     /// Returns the state that is written now.
-    #[must_use]
     pub fn database(&self) -> Arc<StateDb> {
         self.store.view()
     }
@@ -31,9 +30,6 @@ impl StateWriter {
     /// Atomically commits one Raft entry's changes.
     ///
     /// On return: readers see it. It is not durable; the Raft log is.
-    ///
-    /// # Errors
-    /// [`StoreError`] when the database fails.
     pub fn commit<'a>(
         &self,
         rows: impl Iterator<Item = ChangeRef<'a>> + Clone,
@@ -133,9 +129,6 @@ impl StateWriter {
     ///
     /// On return: the state is the successor's, after any crash. A crash before leaves the old
     /// state, which ends again.
-    ///
-    /// # Errors
-    /// [`StoreError`] when the disk fails.
     pub fn succeed(&mut self, changes: Changes) -> Result<(), StoreError> {
         let old = self.store.view();
         let root = self.store.root.clone();

@@ -14,7 +14,7 @@ use super::*;
 const COSIGNED: u64 = 1_103;
 const SIZE: u64 = 1_203;
 
-fn of_five_nodes(apply_version: u32) -> v1::Genesis {
+fn five_node_genesis(apply_version: u32) -> v1::Genesis {
     let node = |id: u8| v1::NodeKey {
         node_id: id.into(),
         name: format!("node-{id}.test"),
@@ -29,7 +29,7 @@ fn of_five_nodes(apply_version: u32) -> v1::Genesis {
 
 /// A snapshot whose checkpoint these nodes have cosigned.
 fn snapshot(apply_version: u32, signers: &[u8]) -> Node {
-    let mut node = Node::of_batches(of_five_nodes(apply_version), 12);
+    let mut node = Node::from_batches(five_node_genesis(apply_version), 12);
     let text = Checkpoint {
         origin: KeyName::parse(ORIGIN).unwrap(),
         size: proofline_verifier::TreeSize(COSIGNED),
@@ -41,7 +41,7 @@ fn snapshot(apply_version: u32, signers: &[u8]) -> Node {
         let name = KeyName::parse(&format!("node-{id}.test")).unwrap();
         let verifier = VerifierKey::new(name, SignatureType::CosignatureV1, &public(19 + id));
         let signature = key(19 + id).sign(&cosignature_signed_bytes(1, &text));
-        NoteSignature::of_cosigner(&verifier.unwrap(), 1, &signature.to_bytes())
+        NoteSignature::by_cosigner(&verifier.unwrap(), 1, &signature.to_bytes())
     };
     let note = SignedNote::new(text.clone(), signers.iter().map(cosign).collect()).unwrap();
     node.put(Table::Checkpoint, Vec::new(), note.encode().into_bytes());
@@ -59,7 +59,7 @@ async fn relies_on(apply_version: u32, signers: &[u8], configured: &[u64]) -> bo
     let mut node = snapshot(apply_version, signers);
     forge_batch(&mut node, 0);
 
-    let running = node.start(of_five_nodes(apply_version), configured, 0, SIZE);
+    let running = node.start(five_node_genesis(apply_version), configured, 0, SIZE);
     match running.cosign(node.tree(SIZE), SIZE).await {
         Err(CosignError::NotAuthentic(_)) => false,
         _ => matches!(running.failed.failed().await, Failure::FalseHistory { .. }),
@@ -71,7 +71,7 @@ async fn entries_after_the_checkpoint_are_checked_first() {
     let mut node = snapshot(4, &[2, 3]);
     forge_batch(&mut node, 11);
 
-    let running = node.start(of_five_nodes(4), &[2, 3], 0, SIZE);
+    let running = node.start(five_node_genesis(4), &[2, 3], 0, SIZE);
     refuted(&running.cosign(node.tree(SIZE), SIZE).await.unwrap_err());
     assert!(running.handle.unchecked_entries() >= COSIGNED);
 }
@@ -84,14 +84,14 @@ async fn unchecked_history_outlasts_a_restart() {
 
     // The second start has signed everything, and so has no snapshot to check.
     for signed in [0, SIZE] {
-        let running = node.start(of_five_nodes(4), &[2, 3], signed, SIZE);
+        let running = node.start(five_node_genesis(4), &[2, 3], signed, SIZE);
         let failure = running.failed.failed().await;
         assert!(failure.to_string().contains("entry 3"), "{failure}");
         assert_eq!(running.handle.unchecked_entries(), COSIGNED);
     }
 
     node.put(Table::Statements, key_of_row, true_row);
-    let running = node.start(of_five_nodes(4), &[2, 3], SIZE, SIZE);
+    let running = node.start(five_node_genesis(4), &[2, 3], SIZE, SIZE);
     while running.handle.unchecked_entries() > 0 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

@@ -55,7 +55,6 @@ pub struct VerifiedPage {
 
 impl VerifiedPage {
     /// Returns the entries of [`Self::found`].
-    #[doc(hidden)]
     pub fn entries(&self) -> impl Iterator<Item = &LogEntry> {
         self.found.iter().map(|found| &found.entry)
     }
@@ -113,7 +112,6 @@ struct AnswerState {
 
 impl AnswerVerifier {
     /// Creates a verifier from a trusted checkpoint and its signed note.
-    #[must_use]
     pub fn new(checkpoint: VerifiedCheckpoint, note: &[u8]) -> Self {
         Self {
             checkpoint,
@@ -126,7 +124,6 @@ impl AnswerVerifier {
     }
 
     /// Requires the answer to match this query.
-    #[must_use]
     pub fn asking(self, question: v1::LineageQuestion) -> Self {
         Self {
             expected_query: Some(question),
@@ -135,13 +132,11 @@ impl AnswerVerifier {
     }
 
     /// Returns the checkpoint that the answer is verified against.
-    #[must_use]
     pub fn checkpoint(&self) -> &VerifiedCheckpoint {
         &self.checkpoint
     }
 
     /// Returns whether the last page was received.
-    #[must_use]
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }
@@ -161,7 +156,6 @@ impl AnswerVerifier {
     }
 
     /// Returns the summary, whether or not the last page was received; `None` if there was no page.
-    #[must_use]
     pub fn finish(self) -> Option<AnswerSummary> {
         let has_ended = self.has_ended;
         let mut answer = self.answer?;

@@ -75,7 +75,6 @@ pub enum BatchPartError {
 
 impl BatchPartError {
     /// Returns the check that reported this error.
-    #[must_use]
     pub fn check(&self) -> CheckName {
         match self {
             Self::NoStatement | Self::Order(_) | Self::Missing(_) | Self::Unused(_) => {

@@ -30,7 +30,6 @@ pub struct ChangeListError(RecordError);
 
 impl ChangeList {
     /// Returns the query for `Audit.ReadTenantRecord` whose pages prove the list of a log.
-    #[must_use]
     pub fn query(log: u32) -> v1::TenantQuery {
         let kinds = vec![v1::EntryKind::Change.into()];
         v1::TenantQuery {
@@ -42,9 +41,6 @@ impl ChangeList {
     }
 
     /// Verifies the pages under their checkpoint, which came in `note`.
-    ///
-    /// # Errors
-    /// [`ChangeListError`].
     pub fn verify(
         pages: &[v1::LineagePage],
         checkpoint: &VerifiedCheckpoint,

@@ -16,7 +16,7 @@ pub struct CutResources(BTreeSet<EntryIndex>);
 impl CutResources {
     /// Adds an entry if its resources were cut.
     pub fn add(&mut self, entry: &LogEntry) {
-        if EntryKeys::of(entry)
+        if EntryKeys::from_entry(entry)
             .carried
             .iter()
             .any(|key| key.dimension == Dimension::Resource && cut::is_placeholder(&key.value))
@@ -26,7 +26,6 @@ impl CutResources {
     }
 
     /// Says what is missing, if the query starts at resources or systems, or reaches them.
-    #[must_use]
     pub fn gap(&self, query: &LineageQuery) -> Option<String> {
         let is_affected =
             |dimension: &Dimension| matches!(dimension, Dimension::Resource | Dimension::System);

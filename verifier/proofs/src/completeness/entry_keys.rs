@@ -25,8 +25,7 @@ pub struct EntryKeys {
 
 impl EntryKeys {
     /// Reads the keys of an entry.
-    #[must_use]
-    pub fn of(entry: &LogEntry) -> Self {
+    pub fn from_entry(entry: &LogEntry) -> Self {
         let mut keys = KeyCollector::default();
         if let Some(location) = &entry.session {
             keys.add(

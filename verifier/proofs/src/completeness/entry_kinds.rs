@@ -30,9 +30,8 @@ pub struct EntryKinds {
 
 impl EntryKinds {
     /// Reads them from an entry and its exact bytes.
-    #[must_use]
-    pub fn of(entry: &LogEntry, exact: &[u8]) -> Self {
-        let in_core = || Some(v1::EntryCore::of_entry(exact).ok()?.tenant_id);
+    pub fn from_entry(entry: &LogEntry, exact: &[u8]) -> Self {
+        let in_core = || Some(v1::EntryCore::from_entry(exact).ok()?.tenant_id);
         let tenant = named_tenant(entry)
             .filter(|tenant| !tenant.is_empty())
             .or_else(in_core)
@@ -45,13 +44,11 @@ impl EntryKinds {
 }
 
 /// Returns the action of a command, or of a deferred erasure.
-#[must_use]
 pub fn action_of(entry: &LogEntry) -> Option<Action> {
     signed_command(entry)?.decode_action().ok()
 }
 
 /// Returns the command of an entry, or of a deferred erasure, with its signatures.
-#[must_use]
 pub fn signed_command(entry: &LogEntry) -> Option<&v1::SignedCommand> {
     match &entry.body {
         Body::Command(signed) => Some(signed),
@@ -106,7 +103,6 @@ fn named_tenant(entry: &LogEntry) -> Option<String> {
 }
 
 /// Returns the kinds of an entry, in the order of their numbers.
-#[must_use]
 pub fn kinds_of(entry: &LogEntry) -> Vec<EntryKind> {
     if let (Some(body), Some(decision)) = (
         entry.event.as_ref().and_then(|event| event.body.as_ref()),
@@ -265,7 +261,6 @@ pub struct Activity<'a> {
 
 impl<'a> Activity<'a> {
     /// Reads the value of a key.
-    #[must_use]
     pub fn parse(value: &'a str) -> Option<Self> {
         let mut lines = value.splitn(4, '\n');
         let class = match lines.next()? {
@@ -287,7 +282,6 @@ impl<'a> Activity<'a> {
 }
 
 /// Returns whether a call was reported only after it ran: as history, or by telemetry.
-#[must_use]
 pub fn is_unasked(event: &v1::Event) -> bool {
     event.history
         || event.unasked
@@ -298,7 +292,6 @@ pub fn is_unasked(event: &v1::Event) -> bool {
 }
 
 /// Returns the activity of an event.
-#[must_use]
 pub fn activity_of(entry: &LogEntry) -> Option<String> {
     let event = entry.event.as_ref()?;
     let decision = entry.decision.as_ref()?;

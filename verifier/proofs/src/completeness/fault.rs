@@ -27,7 +27,6 @@ pub struct AnswerError {
 
 impl AnswerError {
     /// Returns the check that reported this error.
-    #[must_use]
     pub fn check(&self) -> CheckName {
         self.fault.check()
     }
@@ -65,7 +64,6 @@ pub enum AnswerFault {
         /// The cause.
         source: EntryError,
     },
-    /// An entry that is older than the one before it.
     #[error("entry {0} was committed at an earlier time than the one before it")]
     TimeFalls(EntryIndex),
     /// The commitment is invalid.
@@ -92,7 +90,6 @@ pub enum AnswerFault {
     /// A log's answer is missing or out of order.
     #[error("the answer of log {0} is left out")]
     LogMissing(u32),
-    /// A log's answer stops before the end of that log.
     #[error("the answer of log {0} stops before the end of that log")]
     LogCut(u32),
     /// The answer continues after a log whose end is not in the policy.
@@ -114,7 +111,6 @@ impl From<MapOrRangeError> for AnswerFault {
 
 impl AnswerFault {
     /// Returns the check that reported this error.
-    #[must_use]
     pub fn check(&self) -> CheckName {
         match self {
             Self::Number(_) | Self::BehindLast | Self::OtherAnswer(_) => CheckName::PageOrder,

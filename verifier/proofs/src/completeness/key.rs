@@ -25,7 +25,6 @@ pub struct EntryKey {
 impl EntryKey {
     /// Parses a key. Returns `None` if its dimension is unknown to this version, or if no entry
     /// could carry it.
-    #[must_use]
     pub fn parse(message: &v1::Key) -> Option<Self> {
         let dimension = Dimension::try_from(message.dimension)
             .ok()
@@ -46,7 +45,6 @@ impl EntryKey {
     }
 
     /// Returns the message.
-    #[must_use]
     pub fn to_message(&self) -> v1::Key {
         v1::Key {
             dimension: self.dimension.into(),
@@ -56,7 +54,6 @@ impl EntryKey {
     }
 
     /// Returns the key's path in the map.
-    #[must_use]
     pub fn hash(&self) -> KeyHash {
         let mut bytes = vec![u8::try_from(i32::from(self.dimension)).unwrap_or(0)];
         // The lengths keep bytes from moving between the tenant and the value.
@@ -81,7 +78,6 @@ impl fmt::Display for EntryKey {
 }
 
 /// Returns the name of a dimension, as used in commands and reports.
-#[must_use]
 pub fn dimension_name(dimension: Dimension) -> &'static str {
     match dimension {
         Dimension::Unspecified => "unspecified",
@@ -108,13 +104,11 @@ pub struct KeyHash(pub(super) [u8; 32]);
 
 impl KeyHash {
     /// Wraps 32 bytes as a key hash.
-    #[must_use]
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
     /// Returns the 32 bytes.
-    #[must_use]
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }

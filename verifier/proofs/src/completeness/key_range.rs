@@ -20,7 +20,6 @@ use crate::tree::{expect_root, parse_hash, parse_path};
 /// The ranges of a list do not cover exactly the query's window.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RangeError {
-    /// A key that no entry can carry.
     #[error("a range is of a key that no entry can carry")]
     NoKey,
     /// An empty range for a present key, or a non-empty range for an absent key.
@@ -73,7 +72,6 @@ pub enum RangeError {
         /// Entries that carry the key.
         count: u64,
     },
-    /// The list continues past the window.
     #[error("the list of {0} continues past the window")]
     Beyond(EntryKey),
 }

@@ -106,7 +106,7 @@ impl TenantKeys<'_> {
 
 impl EventLinks {
     /// Returns `None` for an entry that is no event.
-    pub(super) fn of(entry: &LogEntry, interner: &mut KeyInterner) -> Option<Self> {
+    pub(super) fn from_entry(entry: &LogEntry, interner: &mut KeyInterner) -> Option<Self> {
         let (event, decision) = entry.event.as_ref().zip(entry.decision.as_ref())?;
         let relations = decision.relations.as_ref();
         let session = event.session.as_ref();
@@ -114,7 +114,7 @@ impl EventLinks {
 
         let EntryKeys {
             mut up, mut down, ..
-        } = EntryKeys::of(entry);
+        } = EntryKeys::from_entry(entry);
         up.retain(|key| key.dimension != Dimension::Session);
         down.retain(|key| !matches!(key.dimension, Dimension::Session | Dimension::Credential));
         let identities = up.into_iter().map(|key| interner.share(key)).collect();
@@ -147,7 +147,7 @@ impl EventLinks {
             reads: Vec::new(),
             writes: Vec::new(),
             record: None,
-            call: CallPart::of(entry),
+            call: CallPart::from_entry(entry),
         };
 
         match &event.body {
@@ -239,7 +239,7 @@ impl EventLinks {
 }
 
 impl CallPart {
-    fn of(entry: &LogEntry) -> Option<Self> {
+    fn from_entry(entry: &LogEntry) -> Option<Self> {
         let event = entry.event.as_ref()?;
         let relations = entry.decision.as_ref()?.relations.as_ref();
         match (
@@ -260,10 +260,9 @@ impl CallPart {
 }
 
 /// Returns the keys of the dimension LINK that an entry carries.
-#[must_use]
 pub fn link_keys(entry: &LogEntry) -> BTreeSet<EntryKey> {
     let relations = entry.decision.as_ref().and_then(|it| it.relations.as_ref());
-    let links = EventLinks::of(entry, &mut KeyInterner::default());
+    let links = EventLinks::from_entry(entry, &mut KeyInterner::default());
     let (Some(relations), Some(links), Some(event)) = (relations, links, &entry.event) else {
         return BTreeSet::new();
     };

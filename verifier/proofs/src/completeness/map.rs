@@ -33,7 +33,6 @@ pub enum MapError {
     /// A membership proof with fields of a non-membership proof, or the reverse.
     #[error("the proof of a key that is {0} has a part of the other kind")]
     StrayPart(&'static str),
-    /// The other key is not on the absent key's path.
     #[error("the other key is not on the absent key's path")]
     OtherPlace,
     /// The proof leads to another root.

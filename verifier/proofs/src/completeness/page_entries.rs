@@ -17,10 +17,8 @@ pub enum PageEntryError {
     /// A list names an entry that no page holds.
     #[error("entry {0} is listed, and no page up to here holds it")]
     Missing(EntryIndex),
-    /// An entry that was already on an earlier page.
     #[error("entry {0} stood on an earlier page")]
     Repeated(EntryIndex),
-    /// An entry that nothing on the page lists.
     #[error("nothing lists entry {0}")]
     Unlisted(EntryIndex),
     /// The answer to a query over all entries has a gap.
@@ -43,7 +41,6 @@ pub enum CommitmentError {
     /// The page lacks the entry.
     #[error("entry {0}, the commitment, is not on the page")]
     Missing(EntryIndex),
-    /// The entry is not a state commitment.
     #[error("entry {0} is not a state commitment")]
     Another(EntryIndex),
     /// It covers itself.
@@ -65,7 +62,6 @@ pub enum CommitmentError {
         /// The maximum end.
         limit: u64,
     },
-    /// The answer has lists, or its query has keys, but there is no commitment.
     #[error("the answer is about keys or has lists, but names no commitment")]
     NoneNamed,
 }

@@ -30,7 +30,6 @@ pub enum LineageQueryError {
     /// Deeper than allowed.
     #[error("the question goes {0} steps deep, {DEPTH_MAX} are the most")]
     Depth(u32),
-    /// The window ends before it begins.
     #[error("the window begins at entry {from} and ends at entry {to}")]
     Window {
         /// First entry.
@@ -90,9 +89,6 @@ pub struct LineageQuery {
 
 impl LineageQuery {
     /// Parses the query as a page states it.
-    ///
-    /// # Errors
-    /// [`LineageQueryError`].
     pub fn parse(message: &v1::LineageQuestion) -> Result<Self, LineageQueryError> {
         let starts = message
             .starts
@@ -136,7 +132,6 @@ impl LineageQuery {
     }
 
     /// Returns the message, with the window filled in.
-    #[must_use]
     pub fn to_message(&self) -> v1::LineageQuestion {
         let direction = match self.direction {
             Direction::None => v1::LineageDirection::Unspecified,
@@ -157,14 +152,12 @@ impl LineageQuery {
     }
 
     /// Returns whether an entry is in the window.
-    #[must_use]
     pub fn contains(&self, index: EntryIndex) -> bool {
         self.from <= index && index < self.to
     }
 
     /// Returns whether the query has a time bound, in which case the first page includes the
     /// window's boundary entries.
-    #[must_use]
     pub fn has_time(&self) -> bool {
         self.from_unix_ns != 0 || self.to_unix_ns != 0
     }

@@ -131,7 +131,7 @@ impl<'a> RecordVerifier<'a> {
             .is_none_or(|last| last.checkpoint.log() < checkpoint.log())
         {
             let misdated =
-                v1::MisdatedStretch::of_log(checkpoint.log(), self.repairs.iter().copied());
+                v1::MisdatedStretch::for_log(checkpoint.log(), self.repairs.iter().copied());
             self.logs.push(LogRecord::new(
                 checkpoint,
                 note,
@@ -529,13 +529,11 @@ impl RecordProof {
     }
 
     /// Returns where an entry is, relative to the period.
-    #[must_use]
     pub fn placement(&self, entry: &LogEntry, query: &v1::TenantQuery) -> Placement {
-        Placement::of(entry, query, self.misdated_in(logs::log_of(entry.index.0)))
+        Placement::from_entry(entry, query, self.misdated_in(logs::log_of(entry.index.0)))
     }
 
     /// Returns the earliest time at which an entry may have been written.
-    #[must_use]
     pub fn earliest(&self, entry: &LogEntry) -> u64 {
         let misdated = self.misdated_in(logs::log_of(entry.index.0));
         misdated
@@ -544,9 +542,8 @@ impl RecordProof {
     }
 
     /// Returns the entries of a log whose commit times are wrong.
-    #[must_use]
     pub fn misdated_in(&self, log: u32) -> Option<v1::MisdatedStretch> {
-        v1::MisdatedStretch::of_log(log, self.misdated.iter().copied())
+        v1::MisdatedStretch::for_log(log, self.misdated.iter().copied())
     }
 }
 

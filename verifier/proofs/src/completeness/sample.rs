@@ -8,7 +8,6 @@ const SAMPLE_CONTEXT: &str = "proofline/v1 audit sample";
 /// Returns the positions that a seed chooses from a population, ascending. They depend on nothing
 /// that an exporter can vary, such as the checkpoint. A population that is not larger than the
 /// sample is taken whole.
-#[must_use]
 pub fn sample_positions(tenant: &str, seed: &str, population: u64, size: u32) -> Vec<u64> {
     if population <= u64::from(size) {
         return (0..population).collect();

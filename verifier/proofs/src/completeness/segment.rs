@@ -47,19 +47,16 @@ impl LogSegment {
     }
 
     /// Returns the number of the log.
-    #[must_use]
     pub fn log(&self) -> u32 {
         logs::number(self.origin.as_str())
     }
 
     /// Returns whether the ledger is known to have other logs.
-    #[must_use]
     pub fn is_one_of_several(&self) -> bool {
         self.log() > 0 || self.end.is_some()
     }
 
     /// Returns the end of the log, if the query extends beyond it.
-    #[must_use]
     pub fn passed_end(&self) -> Option<LogEnd> {
         self.end.filter(|_| self.passes_end)
     }

@@ -51,7 +51,6 @@ pub struct SpanVerifier {
 impl SpanVerifier {
     /// Creates a verifier for the answer of these logs to a query. `origin` is that of any log of
     /// the ledger.
-    #[must_use]
     pub fn new(
         policy: &Policy,
         origin: &str,
@@ -67,14 +66,14 @@ impl SpanVerifier {
             expected_query: Some(request),
             last: last.max(first),
             ends,
-            ..Self::of_one_log(first)
+            ..Self::for_one_log(first)
         };
         span.wanted = Some((first, span.query_for(first)));
         span
     }
 
     /// Creates a verifier for one log's answer to any query.
-    pub(crate) fn of_one_log(log: u32) -> Self {
+    pub(crate) fn for_one_log(log: u32) -> Self {
         Self {
             expected_query: None,
             first: log,
@@ -92,7 +91,6 @@ impl SpanVerifier {
     }
 
     /// Returns the next log and query to send; `None` within a part and at the end of the answer.
-    #[must_use]
     pub fn next_question(&self) -> Option<(u32, &v1::LineageQuestion)> {
         self.wanted
             .as_ref()
@@ -101,7 +99,6 @@ impl SpanVerifier {
     }
 
     /// Returns the segment of each log that the answer covers so far.
-    #[must_use]
     pub fn stretches(&self) -> &[LogSegment] {
         &self.stretches
     }
@@ -137,7 +134,6 @@ impl SpanVerifier {
 
     /// Returns the summary, even of a truncated answer; `None` if there was no page. A window with
     /// lost entries is not complete.
-    #[must_use]
     pub fn finish(mut self) -> Option<AnswerSummary> {
         let unfinished = self.part.take().and_then(AnswerVerifier::finish);
         let cut = unfinished

@@ -31,7 +31,6 @@ pub enum TraversalError {
     /// The answer ends before a required list.
     #[error("the answer ends without the list of {0}")]
     NoList(EntryKey),
-    /// A list names an entry that does not carry its key.
     #[error("entry {index} does not carry {key}")]
     NotCarried {
         /// The entry.
@@ -171,7 +170,7 @@ impl Traversal {
 
     /// Records an entry's keys and edges.
     pub(super) fn record_entry(&mut self, index: EntryIndex, entry: &LogEntry) {
-        let mut keys = EntryKeys::of(entry);
+        let mut keys = EntryKeys::from_entry(entry);
         if self.has_link_starts {
             keys.carried.extend(link_keys(entry));
         }

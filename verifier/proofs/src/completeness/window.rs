@@ -16,7 +16,6 @@ use crate::trust::VerifiedCheckpoint;
 /// A window does not match its time bounds.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum WindowError {
-    /// An entry at an end of the window is missing.
     #[error("entry {0}, at an end of the window, is not on the first page")]
     NoBound(EntryIndex),
     /// The window begins too late or too early.

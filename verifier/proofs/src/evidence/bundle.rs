@@ -97,7 +97,6 @@ pub enum BundleContents<'a> {
 
 /// Checks an `.evidence.zip` file, and returns it with its walk. It passes each page of an answer to a
 /// callback as soon as that is verified; trust the pages only if every check passes.
-#[doc(hidden)]
 pub fn check_bundle<'a>(
     file: &'a [u8],
     policy: &Policy,
@@ -177,7 +176,8 @@ fn run_checks<'a>(
     } else {
         let (answer, walk) = check_answer(
             checklist,
-            (&members, &logs[..]),
+            &members,
+            &logs[..],
             policy,
             &mut entries,
             on_page,
@@ -186,7 +186,7 @@ fn run_checks<'a>(
     };
 
     if entries.has_unsigned {
-        checklist.note_unsigned();
+        checklist.mark_unsigned();
     }
     checklist.not_proven.extend(entries.not_proven());
     let payloads = entries.payloads.into_list();
@@ -214,7 +214,8 @@ fn run_checks<'a>(
 
 fn check_answer(
     checklist: &mut Checklist,
-    (members, logs): (&BundleMembers<'_>, &[ProvenLog]),
+    members: &BundleMembers<'_>,
+    logs: &[ProvenLog],
     policy: &Policy,
     entries: &mut EntryVerifier<'_>,
     on_page: &mut dyn FnMut(&VerifiedPage),

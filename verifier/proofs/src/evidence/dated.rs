@@ -36,14 +36,12 @@ pub struct ProvenDates {
 
 impl<'a> DatedProof<'a> {
     /// Returns the bytes of a file.
-    #[must_use]
     pub fn encode(dates: &v1::ProofDates, proof: &[u8]) -> Vec<u8> {
         let dates = dates.encode_to_vec();
         [HEADER, &(dates.len() as u64).to_be_bytes(), &dates, proof].concat()
     }
 
     /// Returns `None` for a file of another format.
-    #[must_use]
     pub fn split(file: &'a [u8]) -> Option<Self> {
         let (length, rest) = file.strip_prefix(HEADER)?.split_first_chunk()?;
         let (dates, proof) =
@@ -52,7 +50,6 @@ impl<'a> DatedProof<'a> {
     }
 
     /// Returns the proof in a file of this format, or else the file itself.
-    #[must_use]
     pub fn proof_in(file: &'a [u8]) -> &'a [u8] {
         Self::split(file).map_or(file, |dated| dated.proof)
     }

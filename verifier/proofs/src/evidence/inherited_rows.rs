@@ -29,7 +29,6 @@ pub struct InheritedRows {
 
 impl InheritedRows {
     /// Parses a file strictly. Nothing is verified.
-    #[must_use]
     pub fn parse(file: &[u8]) -> Option<Self> {
         let (rows, genesis) = std::str::from_utf8(file)
             .ok()?
@@ -52,7 +51,6 @@ impl InheritedRows {
     }
 
     /// Returns the text of the file.
-    #[must_use]
     pub fn encode(&self) -> String {
         let rows: Vec<_> = self
             .rows
@@ -64,9 +62,6 @@ impl InheritedRows {
 }
 
 /// Checks that a row is under the `rows_root` of a genesis entry.
-///
-/// # Errors
-/// [`TreeError`].
 pub fn verify_inherited_row(row: &v1::InheritedRow, rows_root: &[u8]) -> Result<(), TreeError> {
     let length = |bytes: &[u8]| (bytes.len() as u64).to_be_bytes();
     let table = row.table.as_bytes();
@@ -108,7 +103,6 @@ pub struct ProvenRows {
 }
 
 /// Checks an `.inherited-rows` file.
-#[must_use]
 pub fn check_inherited_rows(
     file: &[u8],
     policy: &Policy,

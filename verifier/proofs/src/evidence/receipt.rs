@@ -28,7 +28,6 @@ pub struct ProvenReceipt {
 ///
 /// If `held` gives a checkpoint at least as new as the receipt's tree, it authenticates the tree
 /// size and adds its cosignatures.
-#[must_use]
 pub fn check_cose_receipt(
     file: &[u8],
     entry: Option<&[u8]>,

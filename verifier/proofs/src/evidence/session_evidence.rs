@@ -120,7 +120,6 @@ pub struct ProvenSession {
 }
 
 /// Checks a `.session-evidence` file.
-#[must_use]
 pub fn check_session_evidence(
     file: &[u8],
     policy: &Policy,
@@ -180,11 +179,11 @@ fn run_checks(
             |()| own.origin.to_string(),
             check_origin(evidence, &own, &checkpoint),
         )?;
-        walk_part(checklist, (evidence, last), &own, policy, &mut checked)?;
+        walk_part(checklist, evidence, last, &own, policy, &mut checked)?;
     }
 
     if checked.stretches.iter().any(|segment| segment.is_unsigned) {
-        checklist.note_unsigned();
+        checklist.mark_unsigned();
     }
     checklist.not_proven.extend(
         checked
@@ -206,7 +205,8 @@ fn run_checks(
 /// Runs the checks on the session's part in one log.
 fn walk_part(
     checklist: &mut Checklist,
-    (evidence, last): (&v1::SessionEvidence, &v1::ProvenEntry),
+    evidence: &v1::SessionEvidence,
+    last: &v1::ProvenEntry,
     checkpoint: &VerifiedCheckpoint,
     policy: &Policy,
     before: &mut VerifiedParts,

@@ -80,7 +80,6 @@ impl Refusal for SessionProofError {
 }
 
 /// Checks a `.session-proof` file.
-#[must_use]
 pub fn check_session_proof(
     file: &[u8],
     policy: &Policy,

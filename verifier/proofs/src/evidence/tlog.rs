@@ -8,7 +8,6 @@ use crate::policy::Policy;
 use crate::tlog_proof::{TlogProof, TlogProofError};
 
 /// Checks a `.tlog-proof` file.
-#[must_use]
 pub fn check_tlog_proof(
     file: &[u8],
     policy: &Policy,

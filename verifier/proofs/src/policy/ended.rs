@@ -38,31 +38,26 @@ pub struct LogEnd {
 
 impl LogEnd {
     /// Returns the index after the last entry.
-    #[must_use]
     pub fn size(&self) -> TreeSize {
         self.size
     }
 
     /// Returns whether the log ended because a majority of its nodes was lost.
-    #[must_use]
     pub fn is_loss(&self) -> bool {
         self.map_root.is_some()
     }
 
     /// Returns the indexes of the entries that are known to be lost.
-    #[must_use]
     pub fn lost(&self) -> Range<u64> {
         self.size.0..self.size.0.saturating_add(self.lost_entries)
     }
 
     /// Returns the index from which entries are lost, or may be because of a restore.
-    #[must_use]
     pub fn lost_from(&self) -> Option<u64> {
         (self.is_restored || self.lost_entries > 0).then_some(self.size.0)
     }
 
     /// Describes the lost entries, if there may be any.
-    #[must_use]
     pub fn lost_in_words(&self) -> Option<String> {
         let log = logs::log_of(self.size.0);
         let Some(last) = self.lost().next_back() else {
@@ -81,13 +76,11 @@ impl LogEnd {
 
     /// Returns which of its entries are misdated, if the ledger's time was repaired at or after its
     /// end.
-    #[must_use]
     pub fn misdated(&self) -> Option<MisdatedStretch> {
         self.misdated
     }
 
     /// Returns the end of the window for a query over the whole log.
-    #[must_use]
     pub fn window_end(&self, is_by_key: bool) -> u64 {
         if is_by_key && !self.is_loss() {
             self.size.0.saturating_sub(CLOSING_ENTRIES)
@@ -126,20 +119,18 @@ impl EndedLog {
                 is_restored: false,
                 misdated: None,
             },
-            proven: PrefixProofs::of(last),
+            proven: PrefixProofs::new(last),
         })
     }
 
     /// Marks the end as the loss of a majority, with the root of the map that the registrars
     /// signed.
-    #[must_use]
     pub fn after_loss(mut self, map_root: [u8; 32]) -> Self {
         self.end.map_root = Some(map_root);
         self
     }
 
     /// Marks the end as a repair of the ledger's time, if `misdated` is set.
-    #[must_use]
     pub fn with_misdated(mut self, misdated: Option<MisdatedStretch>) -> Self {
         self.end.misdated = misdated.map(|stretch| MisdatedStretch {
             log: self.number(),
@@ -170,31 +161,26 @@ impl EndedLog {
     }
 
     /// Returns the number of the log.
-    #[must_use]
     pub fn number(&self) -> u32 {
         logs::log_of(self.end.size.0)
     }
 
     /// Returns the key that the log had.
-    #[must_use]
     pub fn key(&self) -> &VerifierKey {
         &self.key
     }
 
     /// Returns its last checkpoint.
-    #[must_use]
     pub fn last(&self) -> &Checkpoint {
         &self.proven.last
     }
 
     /// Returns where and how it ended.
-    #[must_use]
     pub fn end(&self) -> LogEnd {
         self.end
     }
 
     /// Returns whether a checkpoint is the last one, or is proven to be a prefix of it.
-    #[must_use]
     pub fn proves(&self, checkpoint: &Checkpoint) -> bool {
         self.proven.proves(checkpoint)
     }
@@ -260,7 +246,6 @@ impl EndedLog {
 
 impl Policy {
     /// Returns the policy with this ended log, replacing any earlier record for the same origin.
-    #[must_use]
     pub fn with_ended(mut self, ended: EndedLog) -> Self {
         self.lines
             .ended
@@ -271,7 +256,6 @@ impl Policy {
     }
 
     /// Returns the ended log with this origin.
-    #[must_use]
     pub fn ended(&self, origin: &KeyName) -> Option<&EndedLog> {
         self.lines
             .ended
@@ -286,7 +270,7 @@ impl Policy {
             .ended_logs(ended.key.name().as_str())
             .filter_map(|log| log.end.misdated);
         LogEnd {
-            misdated: MisdatedStretch::of_log(ended.number(), repairs),
+            misdated: MisdatedStretch::for_log(ended.number(), repairs),
             ..ended.end
         }
     }
@@ -301,7 +285,6 @@ impl Policy {
 
     /// Returns the number of the newest log that the policy knows of the ledger that an origin
     /// belongs to.
-    #[must_use]
     pub fn newest_log(&self, origin: &str) -> Option<u32> {
         self.log_keys()
             .map(|key| key.name().as_str())

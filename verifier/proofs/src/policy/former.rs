@@ -46,20 +46,18 @@ impl FormerSet {
             Err(PolicyLineError::FormerForm)
         } else {
             Ok(Self {
-                proven: PrefixProofs::of(last),
+                proven: PrefixProofs::new(last),
                 nodes,
             })
         }
     }
 
     /// Returns the checkpoint at which the set was replaced.
-    #[must_use]
     pub fn last(&self) -> &Checkpoint {
         &self.proven.last
     }
 
     /// Returns the keys of its nodes.
-    #[must_use]
     pub fn nodes(&self) -> &[VerifierKey] {
         &self.nodes
     }

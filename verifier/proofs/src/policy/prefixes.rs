@@ -23,7 +23,7 @@ pub(super) struct PrefixProofs {
 }
 
 impl PrefixProofs {
-    pub(super) fn of(last: Checkpoint) -> Self {
+    pub(super) fn new(last: Checkpoint) -> Self {
         Self {
             last,
             paths: BTreeMap::new(),

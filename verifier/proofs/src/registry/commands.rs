@@ -29,7 +29,6 @@ macro_rules! commands {
         => $effect:expr;
     )*) => {
         /// Returns the role that a command needs, and from how many different keys.
-        #[must_use]
         pub fn command_authority(action: &Action) -> (v1::OperatorRole, usize) {
             match action {
                 $(Action::$command(_) => (v1::OperatorRole::$role, $signers),)*
@@ -37,7 +36,6 @@ macro_rules! commands {
         }
 
         /// Returns a short description of a command.
-        #[must_use]
         pub fn command_in_words(action: &Action) -> &'static str {
             match action {
                 $(Action::$command(_) => $words,)*

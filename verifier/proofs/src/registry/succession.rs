@@ -26,7 +26,6 @@ pub enum SuccessionError {
     /// A lost command was not signed by authorized operators.
     #[error("a lost command in the order: {0}")]
     LaterCommand(#[source] CommandError),
-    /// A command listed as lost changes no operator, or was already applied.
     #[error("a lost command in the order changes no operator, or was already applied")]
     NotLater,
     /// Order, genesis and ending log do not agree.
@@ -57,9 +56,6 @@ impl Registry {
     ///
     /// The lost commands in the order are applied first and not rolled back, so this is not
     /// idempotent: call it once per registry.
-    ///
-    /// # Errors
-    /// [`SuccessionError`].
     pub fn check_order(
         &mut self,
         order: &v1::SignedCommand,
@@ -79,7 +75,7 @@ impl Registry {
                 .signed(next, None, command)
                 .map_err(SuccessionError::LaterCommand)?;
             // A replay of an earlier command could bring back a revoked operator.
-            if !self.note_operator_command(&action, command) {
+            if !self.apply_operator_command(&action, command) {
                 return Err(SuccessionError::NotLater);
             }
             carry_out(self, action, EntryIndex(next.0 - 1));
@@ -118,9 +114,6 @@ impl Registry {
     ///
     /// The caller checks that the admitted commands are those of the tree which the genesis names
     /// as its predecessor.
-    ///
-    /// # Errors
-    /// [`SuccessionError`].
     pub fn succeed(mut self, genesis: &v1::Genesis) -> Result<Self, SuccessionError> {
         let before = genesis
             .predecessor

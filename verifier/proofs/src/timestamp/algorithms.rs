@@ -48,7 +48,7 @@ pub(super) enum Hash {
 }
 
 /// Returns the algorithms that a signer may mean: its identifier does not name a curve.
-pub(super) fn of_signer(
+pub(super) fn signer_algorithms(
     signature: &AlgorithmIdentifierOwned,
     hash: Hash,
 ) -> Result<Vec<&'static dyn SignatureVerificationAlgorithm>, TimestampError> {
@@ -68,7 +68,9 @@ pub(super) fn of_signer(
 }
 
 impl Hash {
-    pub(super) fn of(identifier: &AlgorithmIdentifierOwned) -> Result<Self, TimestampError> {
+    pub(super) fn from_identifier(
+        identifier: &AlgorithmIdentifierOwned,
+    ) -> Result<Self, TimestampError> {
         [Self::Sha256, Self::Sha384, Self::Sha512]
             .into_iter()
             .find(|hash| hash.identifier().oid == identifier.oid)

@@ -61,7 +61,7 @@ impl CallRows {
         let (_, is_of_period) = self
             .refused
             .entry(first)
-            .or_insert_with(|| (CallCells::of(entry), false));
+            .or_insert_with(|| (CallCells::from_entry(entry), false));
         *is_of_period |= is_within;
     }
 
@@ -76,7 +76,7 @@ impl CallRows {
 
         self.ran.push(RanRow {
             call: call.cloned(),
-            outcome: Moment::of(outcome),
+            outcome: Moment::from_entry(outcome),
             session: call::session_id(outcome).to_owned(),
             tally,
         });
@@ -99,7 +99,7 @@ impl CallRows {
             None => drop(self.rules.remove(id)),
         }
         self.findings.push(FindingRow {
-            call: CallCells::of(entry),
+            call: CallCells::from_entry(entry),
             finding: finding.clone(),
         });
     }
@@ -203,13 +203,13 @@ impl CallRows {
 }
 
 impl CallCells {
-    pub(in crate::audit) fn of(entry: &LogEntry) -> Self {
+    pub(in crate::audit) fn from_entry(entry: &LogEntry) -> Self {
         let event = entry.event.as_ref();
         let person = event.and_then(|event| event.attribution.as_ref()?.initiator.as_ref());
         let is_late = |event: &v1::Event| is_unasked(event) && entry.same_call_as().is_none();
 
         Self {
-            at: Moment::of(entry),
+            at: Moment::from_entry(entry),
             observed_unix_ns: event.map_or(0, |event| event.observed_unix_ns),
             agent: entry.agent_id().to_owned(),
             person: optional(person.map(|person| &person.subject)),

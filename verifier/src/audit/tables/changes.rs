@@ -68,7 +68,7 @@ impl ChangeRows {
             .into_iter()
             .flat_map(|command| &command.signatures);
         self.rows.push(ChangeRow {
-            at: Moment::of(entry),
+            at: Moment::from_entry(entry),
             category,
             subject,
             replaces,

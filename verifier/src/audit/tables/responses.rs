@@ -56,7 +56,11 @@ pub(super) fn containments(audit: &Audit) -> Table {
                 nonzero(known.summary.cause_index)
             }),
             ("incident", &|(known, _)| {
-                joined(audit.incidents.of_containment(known.summary.containment_id))
+                joined(
+                    audit
+                        .incidents
+                        .for_containment(known.summary.containment_id),
+                )
             }),
             ("released", &|(known, _)| {
                 optional(known.released.map(|at| time(at.unix_ns)))

@@ -19,7 +19,7 @@ pub(super) fn sections(audit: &Audit) -> String {
         .findings
         .rows()
         .for_each(|row| *by_rule.entry(row.get("rule")).or_default() += 1);
-    let figures: BTreeMap<_, _> = Topic::of_pack()
+    let figures: BTreeMap<_, _> = Topic::in_pack()
         .chain([Topic::Events])
         .map(|topic| (topic, audit.figure(topic)))
         .collect();

@@ -48,7 +48,7 @@ pub struct BlockedCalls {
 
 impl BlockedCalls {
     /// Counts as layout 2 does: a self-test is a call, and no report of a blocked call is allowed.
-    pub(crate) fn of_layout_2() -> Self {
+    pub(crate) fn for_layout_2() -> Self {
         Self {
             is_of_layout_2: true,
             ..Self::default()
@@ -64,7 +64,7 @@ impl BlockedCalls {
             let first = first_report(entry);
             if was_blocked(entry) && !self.calls.contains_key(&first) {
                 let call = BlockedCall {
-                    at: Moment::of(entry),
+                    at: Moment::from_entry(entry),
                     first_report: first,
                     agent: entry.agent_id().to_owned(),
                     purpose: entry.purpose_ids().next().unwrap_or("").to_owned(),
@@ -105,7 +105,6 @@ impl BlockedCalls {
     }
 
     /// Returns whether an entry is an outcome of a blocked call.
-    #[must_use]
     pub fn has_outcome(&self, entry: &LogEntry) -> bool {
         is_flagged(entry) || (ended_call(entry).is_none() && self.call_of(entry).is_some())
     }

@@ -63,8 +63,7 @@ pub enum Approval<'a> {
 
 impl Fate {
     /// Returns what the first report alone says.
-    #[must_use]
-    pub fn of_class(class: ActivityClass) -> Self {
+    pub fn from_class(class: ActivityClass) -> Self {
         match class {
             ActivityClass::Allowed | ActivityClass::LeftToConfirm | ActivityClass::Unasked => {
                 Self::Ran
@@ -89,7 +88,6 @@ impl fmt::Display for Approval<'_> {
 
 impl Call {
     /// Returns its first report, if that was added.
-    #[must_use]
     pub fn first_report(&self) -> Option<&Report> {
         self.reports
             .first()
@@ -104,7 +102,6 @@ impl Call {
     }
 
     /// Returns the report that the end in an entry names, or else the earliest one.
-    #[must_use]
     pub fn report_of(&self, end: u64) -> Option<&Report> {
         let id = &self.ends.iter().find(|it| it.index == end)?.report_id;
         let named = self.reports.iter().find(|it| it.event_id == *id);
@@ -112,20 +109,17 @@ impl Call {
     }
 
     /// Returns the first model that a report names; empty if none does.
-    #[must_use]
     pub fn model(&self) -> &str {
         let mut models = self.reports.iter().map(|it| it.model.as_str());
         models.find(|it| !it.is_empty()).unwrap_or_default()
     }
 
     /// Returns whether it only tested the rules.
-    #[must_use]
     pub fn is_self_test(&self) -> bool {
         self.reports.iter().any(|it| it.is_self_test)
     }
 
     /// Returns the earliest report with the strictest verdict. A verdict after the fact counts least.
-    #[must_use]
     pub fn strictest(&self) -> Option<&Report> {
         let strictness = |report: &Report| match report.verdict() {
             _ if report.is_unasked || report.learns_of_refusal => 0,
@@ -140,7 +134,6 @@ impl Call {
     }
 
     /// Returns the outcome that says most. Among equals, a definite end precedes a doubtful one.
-    #[must_use]
     pub fn outcome(&self) -> Option<&End> {
         let doubt = |end: &End| match end.status() {
             OutcomeStatus::Succeeded | OutcomeStatus::Denied => 0,
@@ -154,13 +147,11 @@ impl Call {
     }
 
     /// Returns whether an end shows that it ran.
-    #[must_use]
     pub fn shows_run(&self) -> bool {
         self.ends.iter().any(|end| end.shows_run)
     }
 
     /// Returns the first end which shows that it ran while any of its reporters was blocked.
-    #[must_use]
     pub fn run_despite_block(&self) -> Option<&End> {
         let follows_block = |end: &End| {
             // The ledger has compared an outcome that it matched with the call's first report. The
@@ -176,7 +167,6 @@ impl Call {
     }
 
     /// Returns whether an attempt counts as run.
-    #[must_use]
     pub fn fate(&self) -> Fate {
         if self.shows_run() {
             Fate::Ran
@@ -190,14 +180,12 @@ impl Call {
     }
 
     /// Returns whether a report or a payment exceeds a purpose.
-    #[must_use]
     pub fn exceeds_purpose(&self) -> bool {
         self.reports.iter().any(|it| it.exceeds_purpose)
             || self.ends.iter().any(|it| it.exceeds_purpose)
     }
 
     /// Returns the state of its approval at a time; `None` if it needed none.
-    #[must_use]
     pub fn approval(&self, now_ns: u64) -> Option<Approval<'_>> {
         let used = self.reports.iter().rfind(|it| it.used_request.is_some());
         if let Some((report, request)) = used.and_then(|it| Some((it, it.used_request?))) {
@@ -225,7 +213,6 @@ impl Call {
     }
 
     /// Returns the records and the money of all its attempts.
-    #[must_use]
     pub fn totals(&self) -> Totals {
         let attempts: BTreeSet<_> = self.ends.iter().map(|end| end.attempt).collect();
         let of = |attempt| totals_of(self.ends.iter().filter(|end| end.attempt == attempt));
@@ -270,7 +257,6 @@ impl Call {
     }
 
     /// If an attempt began by using an approval, returns that request.
-    #[must_use]
     pub fn retried_request(&self) -> Option<u64> {
         let first = self.first_reports().next()?;
         first.used_request.filter(|_| !first.is_in_scope)

@@ -208,7 +208,6 @@ pub struct Answer {
 
 impl Part {
     /// Returns its entry.
-    #[must_use]
     pub fn index(&self) -> u64 {
         match self {
             Self::Report(it) => it.index,
@@ -218,20 +217,19 @@ impl Part {
     }
 
     /// Returns the session and the part of an entry; `None` if it is no part of a call.
-    #[must_use]
-    pub fn of(entry: &LogEntry) -> Option<(String, Self)> {
+    pub fn from_entry(entry: &LogEntry) -> Option<(String, Self)> {
         let Some(event) = &entry.event else {
             return match action_of(entry)? {
                 Action::SealSession(seal) if seal.force => {
-                    Some((seal.session_id, Self::Seal(End::of_seal(entry))))
+                    Some((seal.session_id, Self::Seal(End::from_seal(entry))))
                 }
-                action => Answer::of(entry, action).map(|(id, it)| (id, Self::Answer(it))),
+                action => Answer::from_entry(entry, action).map(|(id, it)| (id, Self::Answer(it))),
             };
         };
 
         let part = match call::intent(entry) {
-            Some(intent) => Self::Report(Report::of(entry, event, intent).into()),
-            None => Self::End(End::of(entry, event)?),
+            Some(intent) => Self::Report(Report::from_intent(entry, event, intent).into()),
+            None => Self::End(End::from_event(entry, event)?),
         };
         Some((call::session_id(entry).to_owned(), part))
     }
@@ -239,31 +237,26 @@ impl Part {
 
 impl Report {
     /// Returns the first report of its attempt.
-    #[must_use]
     pub fn attempt(&self) -> u64 {
         self.same_call_as.unwrap_or(self.index)
     }
 
     /// Returns whether the ledger denied or held it before the call ran.
-    #[must_use]
     pub fn is_blocked(&self) -> bool {
         self.is_refused() && !self.is_unasked
     }
 
     /// Returns whether it made or repeated a request that a person must answer.
-    #[must_use]
     pub fn is_request(&self) -> bool {
         self.is_blocked() && !self.action_digest.is_empty()
     }
 
     /// Returns when it happened. No clock can move that past its commit.
-    #[must_use]
     pub fn happened_unix_ns(&self) -> u64 {
         self.observed_unix_ns.min(self.committed_unix_ns)
     }
 
     /// If telemetry reported it in `CONVERSATION/AGENT`, returns where a guard may have.
-    #[must_use]
     pub fn guards_session<'a>(&self, own: &'a str) -> Option<&'a str> {
         let (conversation, _) = own.rsplit_once('/')?;
         (self.is_unasked && !self.call_id.is_empty()).then_some(conversation)
@@ -274,7 +267,7 @@ impl Report {
             && !self.awaits_confirmation
     }
 
-    fn of(entry: &LogEntry, event: &v1::Event, intent: &v1::ActionIntent) -> Self {
+    fn from_intent(entry: &LogEntry, event: &v1::Event, intent: &v1::ActionIntent) -> Self {
         let decision = entry.decision.as_ref();
         let relations = call::relations(entry);
         let deciding_rules = rules_that_may_decide(entry);
@@ -325,7 +318,6 @@ impl Report {
 
 impl End {
     /// Returns whether it is an outcome, and not a target's report.
-    #[must_use]
     pub fn is_outcome(&self) -> bool {
         self.rank > 0
     }
@@ -338,7 +330,7 @@ impl End {
         }
     }
 
-    fn of_seal(entry: &LogEntry) -> Self {
+    fn from_seal(entry: &LogEntry) -> Self {
         Self {
             index: entry.index.0,
             committed_unix_ns: entry.committed_unix_ns,
@@ -349,7 +341,7 @@ impl End {
         }
     }
 
-    fn of(entry: &LogEntry, event: &v1::Event) -> Option<Self> {
+    fn from_event(entry: &LogEntry, event: &v1::Event) -> Option<Self> {
         let is_flagged = call::has_built_in(entry, RAN_DESPITE_BLOCK);
         let outcome = call::outcome(entry);
         if outcome.is_none() && !is_flagged {
@@ -361,7 +353,7 @@ impl End {
             .body
             .as_ref()
             .filter(|_| status != OutcomeStatus::Denied);
-        let quantities = body.map_or_else(Quantities::default, Quantities::of);
+        let quantities = body.map_or_else(Quantities::default, Quantities::from_body);
         let relations = call::relations(entry);
         let accesses = outcome.into_iter().flat_map(|it| &it.accesses);
 
@@ -399,7 +391,6 @@ impl End {
 
 impl Answer {
     /// Returns what was answered.
-    #[must_use]
     pub fn kind(&self) -> ApprovalAnswer {
         match (self.is_withdrawal, self.is_confirmation, self.is_granted) {
             (true, ..) => ApprovalAnswer::Withdrawn,
@@ -409,8 +400,8 @@ impl Answer {
         }
     }
 
-    fn of(entry: &LogEntry, action: Action) -> Option<(String, Self)> {
-        let (request, kind) = ApprovalAnswer::of(&action)?;
+    fn from_entry(entry: &LogEntry, action: Action) -> Option<(String, Self)> {
+        let (request, kind) = ApprovalAnswer::from_command(&action)?;
         let (session, action_digest, expires_unix_ns) = match action {
             Action::ResolveApproval(it) => (it.session_id, it.action_digest, it.expires_unix_ns),
             Action::WithdrawApproval(it) => (it.session_id, it.action_digest, 0),

@@ -38,13 +38,11 @@ impl From<&Calls> for WholeCalls {
 
 impl WholeCalls {
     /// Returns the call that a report or an end belongs to.
-    #[must_use]
     pub fn containing(&self, index: u64) -> Option<&Call> {
         self.calls.get(*self.positions.get(&index)?)
     }
 
     /// Returns whether an entry is a report that an earlier one of its call stands for.
-    #[must_use]
     pub fn is_repeat(&self, index: u64) -> bool {
         let later = self.containing(index).and_then(|it| it.reports.get(1..));
         later.is_some_and(|it| it.binary_search_by_key(&index, |it| it.index).is_ok())
@@ -179,7 +177,6 @@ impl<'a> Joiner<'a> {
 
 impl Calls {
     /// Returns the calls in the order of their first attempts, each with its answers.
-    #[must_use]
     pub fn whole(&self) -> Vec<Call> {
         let mut joiner = Joiner {
             source: self,

@@ -29,7 +29,7 @@ impl CallJudgement {
         let (at, activity) = self.report.as_ref()?;
         let activity = Activity::parse(activity)?;
 
-        let may_have_run = Fate::of_class(activity.class) == Fate::Ran
+        let may_have_run = Fate::from_class(activity.class) == Fate::Ran
             || self.ran_despite_block
             || self.is_allowed_later;
         Some(Recount {
@@ -63,7 +63,8 @@ impl CallJudgements {
         let judgement = self.0.entry(first).or_default();
         call::session_id(entry).clone_into(&mut judgement.session);
         if first == entry.index.0 {
-            judgement.report = activity_of(entry).map(|activity| (Moment::of(entry), activity));
+            judgement.report =
+                activity_of(entry).map(|activity| (Moment::from_entry(entry), activity));
         }
 
         let Some(relations) = call::relations(entry) else {
@@ -78,7 +79,7 @@ impl CallJudgements {
     }
 
     /// Notes that a blocked call ran, which the ledger may not have seen.
-    pub(crate) fn note_run_despite_block(&mut self, first_report: u64) {
+    pub(crate) fn mark_run_despite_block(&mut self, first_report: u64) {
         if let Some(judgement) = self.0.get_mut(&first_report) {
             judgement.ran_despite_block = true;
             judgement.result = CallResult::Ran;

@@ -9,11 +9,11 @@ use super::tally::{OutcomeTally, QuantityReport};
 use crate::model::call;
 use crate::model::quantity::{Quantities, Totals};
 
-/// Like [`Quantities::of`], but every amount counts as paid.
+/// Like [`Quantities::from_body`], but every amount counts as paid.
 pub(crate) fn stated_quantities(body: &Body) -> Quantities {
     match body {
         Body::ActionOutcome(outcome) => Quantities::named_by(outcome),
-        other => Quantities::of(other),
+        other => Quantities::from_body(other),
     }
 }
 
@@ -36,7 +36,6 @@ struct Touch {
 }
 
 /// The reach in a file of layout 2, from whatever events it has. Later layouts walk proven lists.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct ReachTally {
     touches: Vec<Touch>,
@@ -58,7 +57,7 @@ impl ReachTally {
             self.link(session, &spawned.child_session_id);
         }
 
-        let report = QuantityReport::of(entry, stated_quantities)
+        let report = QuantityReport::from_entry(entry, stated_quantities)
             .filter(|report| report.quantities != Quantities::default());
         self.touches.extend(report.map(|report| Touch {
             agent: entry.agent_id().to_owned(),
@@ -70,8 +69,7 @@ impl ReachTally {
 
     /// Returns what some subjects reached, with the sessions below those that are sessions. `None`
     /// if no subject is a session, an agent or a credential.
-    #[must_use]
-    pub fn of<'a>(&self, subjects: impl IntoIterator<Item = &'a v1::Target>) -> Option<Reach> {
+    pub fn reach<'a>(&self, subjects: impl IntoIterator<Item = &'a v1::Target>) -> Option<Reach> {
         let mut agents = BTreeSet::new();
         let mut credentials = BTreeSet::new();
         let mut pending = Vec::new();

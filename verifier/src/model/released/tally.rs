@@ -48,11 +48,14 @@ enum CallKey<'a> {
 
 impl QuantityReport {
     /// Returns `None` for an event that reports no access, a refused one, or a repeated one.
-    pub(super) fn of(entry: &LogEntry, quantities: fn(&Body) -> Quantities) -> Option<Self> {
-        Self::of_any(entry, quantities).filter(|_| entry.same_call_as().is_none())
+    pub(super) fn from_entry(
+        entry: &LogEntry,
+        quantities: fn(&Body) -> Quantities,
+    ) -> Option<Self> {
+        Self::from_any(entry, quantities).filter(|_| entry.same_call_as().is_none())
     }
 
-    fn of_any(entry: &LogEntry, quantities: fn(&Body) -> Quantities) -> Option<Self> {
+    fn from_any(entry: &LogEntry, quantities: fn(&Body) -> Quantities) -> Option<Self> {
         let (event, body) = (entry.event.as_ref()?, call::event_body(entry)?);
         let status = match body {
             Body::ActionOutcome(outcome) => outcome.status(),
@@ -75,7 +78,7 @@ impl QuantityReport {
 
 impl CallOutcome {
     /// Returns `None` unless the entry is an outcome that names a call.
-    fn of(entry: &LogEntry) -> Option<Self> {
+    fn from_entry(entry: &LogEntry) -> Option<Self> {
         let outcome = call::outcome(entry).filter(|it| !it.intent_event_id.is_empty())?;
         let event = entry.event.as_ref()?;
 
@@ -103,7 +106,7 @@ pub(crate) struct CallTally {
 
 impl CallTally {
     /// Starts with totals that are known otherwise, such as those that a target reports.
-    pub(crate) fn of_totals(totals: Totals) -> Self {
+    pub(crate) fn from_totals(totals: Totals) -> Self {
         Self {
             other_successes: totals,
             ..Self::default()
@@ -112,7 +115,7 @@ impl CallTally {
 
     /// Counts an event of the call.
     pub(crate) fn add(&mut self, entry: &LogEntry, quantities: Quantities) {
-        self.add_report(CallOutcome::of(entry).as_ref(), quantities);
+        self.add_report(CallOutcome::from_entry(entry).as_ref(), quantities);
     }
 
     fn add_report(&mut self, outcome: Option<&CallOutcome>, quantities: Quantities) {
@@ -172,13 +175,13 @@ impl OutcomeTally {
         self.add_token(entry);
         self.add_intent(entry);
 
-        let outcome = CallOutcome::of(entry);
+        let outcome = CallOutcome::from_entry(entry);
         let first = outcome.as_ref().filter(|it| !it.is_repeat);
         self.own_calls.extend(first.and_then(|it| it.call));
 
         let report = match outcome {
-            Some(_) => QuantityReport::of_any(entry, Quantities::of),
-            None => QuantityReport::of(entry, Quantities::of),
+            Some(_) => QuantityReport::from_any(entry, Quantities::from_body),
+            None => QuantityReport::from_entry(entry, Quantities::from_body),
         };
         if let Some(report) = report {
             self.add_report(QuantityReport { outcome, ..report });
@@ -189,7 +192,7 @@ impl OutcomeTally {
     pub(crate) fn add_in_layout_3(&mut self, entry: &LogEntry) {
         self.add_token(entry);
 
-        if let Some(report) = QuantityReport::of(entry, Quantities::of) {
+        if let Some(report) = QuantityReport::from_entry(entry, Quantities::from_body) {
             self.add_report(report);
         }
     }

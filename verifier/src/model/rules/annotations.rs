@@ -20,14 +20,12 @@ pub struct Rule {
 
 impl Rule {
     /// Returns whether it would stop calls, but only observes.
-    #[must_use]
     pub fn only_observes(&self) -> bool {
         self.tokens.contains(r#"@mode("observe")"#)
             && !self.tokens.contains(r#"@containment("alert")"#)
     }
 
     /// Returns the first sentence of its description. The rest tells an agent what to do instead.
-    #[must_use]
     pub fn summary(&self) -> &str {
         self.description.split(". ").next().unwrap_or("")
     }

@@ -32,7 +32,6 @@ impl AccessClass {
     ];
 
     /// The name that tables show, and options take. It is part of layout 3.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Refused => "refused",
@@ -46,7 +45,6 @@ impl AccessClass {
     }
 
     /// The higher, the sooner somebody must look at it.
-    #[must_use]
     pub fn severity(self) -> u8 {
         match self {
             Self::Confirmed => 0,

@@ -6,8 +6,7 @@ const DIGITS: usize = 24;
 const CREDENTIAL_PREFIX: &str = "c-";
 
 /// Returns the digest of a name, in hex.
-#[must_use]
-pub fn of_text(key: &[u8; 32], text: &str) -> String {
+pub fn text_digest(key: &[u8; 32], text: &str) -> String {
     let digest = blake3::Hasher::new_keyed(key)
         .update(b"proofline/v1 target\0")
         .update(text.as_bytes())
@@ -16,13 +15,11 @@ pub fn of_text(key: &[u8; 32], text: &str) -> String {
 }
 
 /// Returns the id under which an import records a credential.
-#[must_use]
-pub fn of_credential(key: &[u8; 32], id: &str) -> String {
-    format!("{CREDENTIAL_PREFIX}{}", of_text(key, id))
+pub fn credential_digest(key: &[u8; 32], id: &str) -> String {
+    format!("{CREDENTIAL_PREFIX}{}", text_digest(key, id))
 }
 
 /// Returns whether an import may have hidden this id: it is no access token, and no digest itself.
-#[must_use]
 pub fn may_hide(id: &str) -> bool {
     let is_digest = id
         .strip_prefix(CREDENTIAL_PREFIX)

@@ -92,7 +92,6 @@ impl Default for Reconciler {
 
 impl Reconciler {
     /// A call without a token explains the accesses that happen up to `within_ns` after it.
-    #[must_use]
     pub fn new(within_ns: u64) -> Self {
         Self {
             within_ns,
@@ -124,7 +123,6 @@ impl Reconciler {
     }
 
     /// Returns the query of a walk, with an open end; `None` if it is not needed.
-    #[must_use]
     pub fn query(&self, lookup: Lookup, tenant: &str) -> Option<v1::LineageQuestion> {
         let keys: BTreeSet<_> = self
             .records()
@@ -157,7 +155,6 @@ impl Reconciler {
     }
 
     /// Returns a time before which no call without a token can explain a record.
-    #[must_use]
     pub fn earliest_intent_ns(&self) -> Option<u64> {
         let earliest = self
             .selected
@@ -174,7 +171,6 @@ impl Reconciler {
 
     /// Returns the accesses in log order. A login counts as one only if it is alarming by itself, and
     /// the end of a request only if that outlived the start of a containment.
-    #[must_use]
     pub fn accesses(&self, containments: &[v1::ContainmentSummary]) -> Vec<ReconciledAccess> {
         let mut index = ContainmentIndex::new();
         for containment in containments {
@@ -205,7 +201,6 @@ impl Reconciler {
     }
 
     /// Returns the credentials that the records created, in log order.
-    #[must_use]
     pub fn created_credentials(&self) -> Vec<CreatedCredential> {
         let mut last_uses = BTreeMap::new();
         for record in self
@@ -228,8 +223,6 @@ impl Reconciler {
     }
 
     /// Returns the access tokens that records lead to, and whose calls were not found.
-    #[doc(hidden)]
-    #[must_use]
     pub fn unknown_tokens(&self) -> BTreeSet<&str> {
         self.records()
             .flat_map(|it| self.graph.chain(&it.credential))
@@ -238,7 +231,6 @@ impl Reconciler {
     }
 
     /// Returns the sources of the records.
-    #[must_use]
     pub fn sources(&self) -> SourceTally {
         let mut sources = SourceTally::default();
         self.selected

@@ -68,14 +68,11 @@ pub struct Source {
 pub struct SourceTally(pub BTreeMap<Source, u64>);
 
 /// Returns whether an id is that of a session which an importer made for a target's records.
-#[doc(hidden)]
-#[must_use]
 pub fn is_import_session(id: &str) -> bool {
     IMPORT_SESSIONS.iter().any(|prefix| id.starts_with(prefix))
 }
 
 /// Returns whether an event is a target's report. Its verdict decided nothing.
-#[must_use]
 pub fn is_report(event: &v1::Event) -> bool {
     event.vantage() == v1::Vantage::TargetObserved
         && matches!(
@@ -85,7 +82,6 @@ pub fn is_report(event: &v1::Event) -> bool {
 }
 
 /// Returns whether an id has the form of those that decisions give to access tokens.
-#[must_use]
 pub fn is_token_id(id: &str) -> bool {
     id.split_once('-').is_some_and(|(index, random)| {
         index.parse::<u64>().is_ok()
@@ -98,7 +94,6 @@ pub fn is_token_id(id: &str) -> bool {
 
 impl TargetRecord {
     /// Returns none unless a target observed the entry's event.
-    #[must_use]
     pub fn all_of(entry: &LogEntry) -> Vec<Self> {
         let event = entry.event.as_ref();
         let Some(event) = event.filter(|it| it.vantage() == v1::Vantage::TargetObserved) else {
@@ -214,7 +209,6 @@ impl SourceTally {
     }
 
     /// Returns whether a collector has reported any record.
-    #[must_use]
     pub fn has_collector(&self, id: &str) -> bool {
         self.0.keys().any(|source| source.collector == id)
     }

@@ -14,12 +14,12 @@ use crate::world;
 
 fn file() -> EvidenceFile {
     let lineage = lineage();
-    EvidenceFile::of(&lineage, &around_main(&lineage))
+    EvidenceFile::new(&lineage, &around_main(&lineage))
 }
 
-fn of(asked: &v1::LineageQuestion, page_entries: usize) -> Vec<u8> {
+fn evidence_file(asked: &v1::LineageQuestion, page_entries: usize) -> Vec<u8> {
     let lineage = lineage();
-    EvidenceFile::of(&lineage, &lineage.answer(asked, page_entries)).pack()
+    EvidenceFile::new(&lineage, &lineage.answer(asked, page_entries)).pack()
 }
 
 /// A file with one page altered, everything that names its bytes with it.
@@ -45,13 +45,13 @@ fn edited(edit: impl FnOnce(&mut EvidenceFile)) -> Vec<u8> {
 
 fn cut() -> Vec<u8> {
     let lineage = lineage();
-    EvidenceFile::of(&lineage, &around_main(&lineage)[..2]).pack()
+    EvidenceFile::new(&lineage, &around_main(&lineage)[..2]).pack()
 }
 
 /// With a proof from an older size to the answer's.
 fn continued(older: usize) -> Vec<u8> {
     let lineage = lineage();
-    let mut file = EvidenceFile::of(&lineage, &around_main(&lineage));
+    let mut file = EvidenceFile::new(&lineage, &around_main(&lineage));
     let path = crate::naive::LOG.consistency(&lineage.world.log_leaves(), older);
     let path: String = path
         .iter()
@@ -84,7 +84,7 @@ fn unvouched() -> Vec<u8> {
     );
     pages[0].question.as_mut().unwrap().starts =
         question(&[(D::Session, "s-main")], Way::Up, 1).starts;
-    EvidenceFile::of(&lineage, &pages).pack()
+    EvidenceFile::new(&lineage, &pages).pack()
 }
 
 /// Lists that say more than the log does, under a commitment that a quorum cosigned.
@@ -92,7 +92,7 @@ fn lying_map() -> Vec<u8> {
     let mut lists = Lineage::commit(story()).lists;
     lists.get_mut(&main_list()).unwrap().insert(0, 0);
     let lying = Lineage::committing(story(), lists);
-    EvidenceFile::of(&lying, &around_main(&lying)).pack()
+    EvidenceFile::new(&lying, &around_main(&lying)).pack()
 }
 
 fn timed() -> v1::LineageQuestion {
@@ -114,7 +114,7 @@ fn forged_registration(file: &mut EvidenceFile) {
 
 fn without_sidecar() -> Vec<u8> {
     let lineage = lineage();
-    let mut file = EvidenceFile::of(&lineage, &around_main(&lineage));
+    let mut file = EvidenceFile::new(&lineage, &around_main(&lineage));
     let mut registrations = lineage.world.registration_set();
     registrations.entries.retain(|one| one.index != 2);
     let listed: Vec<_> = registrations
@@ -159,7 +159,7 @@ fn valid() -> Vec<Vector> {
         .and_is("complete"),
         Vector::valid(
             "resource.evidence.zip",
-            of(
+            evidence_file(
                 &question(&[(D::Resource, "crm://customers/7")], Way::Up, 4),
                 100,
             ),
@@ -168,14 +168,19 @@ fn valid() -> Vec<Vector> {
         .and_is("complete"),
         Vector::valid(
             "absent.evidence.zip",
-            of(&question(&[(D::Agent, "nobody")], Way::Down, 2), 9),
+            evidence_file(&question(&[(D::Agent, "nobody")], Way::Down, 2), 9),
             "a key that no entry carries",
         )
         .and_is("complete"),
-        Vector::valid("timed.evidence.zip", of(&timed(), 3), "a window by time").and_is("complete"),
+        Vector::valid(
+            "timed.evidence.zip",
+            evidence_file(&timed(), 3),
+            "a window by time",
+        )
+        .and_is("complete"),
         Vector::valid(
             "window.evidence.zip",
-            of(&question(&[], Way::Unspecified, 0), 6),
+            evidence_file(&question(&[], Way::Unspecified, 0), 6),
             "every entry",
         )
         .and_is("complete"),
@@ -336,7 +341,7 @@ fn refused_by_the_answer() -> Vec<Vector> {
                     }
                 }
                 lineage.prove(&mut pages[0]);
-                EvidenceFile::of(&lineage, &pages).pack()
+                EvidenceFile::new(&lineage, &pages).pack()
             },
             "window-bounds",
             "a window that is shorter than its times",

@@ -97,7 +97,7 @@ impl Story {
         let pages = self
             .lineage
             .answer(&question(&[(D::Session, "s-pay")], Way::Unspecified, 0), 9);
-        let mut file = EvidenceFile::of(&self.lineage, &pages);
+        let mut file = EvidenceFile::new(&self.lineage, &pages);
         let disclosed = |(index, digest, state): &(u64, Vec<u8>, State)| v1::DisclosedPayload {
             index: *index,
             digest: digest.clone(),

@@ -80,7 +80,7 @@ impl EntrySource {
             Self::Tiles(archive) => {
                 let number = logs::within(bundle.start) / BUNDLE_ENTRIES;
                 return archive
-                    .of_log(logs::log_of(bundle.start))
+                    .for_log(logs::log_of(bundle.start))
                     .read_intact_bundle(number, width);
             }
             Self::Segments {
@@ -113,7 +113,7 @@ impl EntrySource {
 }
 
 impl ArchivedEntries {
-    pub(super) fn of_segments(objects: Arc<dyn Objects>, logs: Vec<BackedUpLog>) -> Self {
+    pub(super) fn from_segments(objects: Arc<dyn Objects>, logs: Vec<BackedUpLog>) -> Self {
         let checkpoints = logs.iter().map(|log| log.head.checkpoint.clone()).collect();
         let segments: Vec<_> = logs.into_iter().flat_map(|log| log.segments).collect();
         let bundles_of = |part: &PartRef| {
@@ -136,7 +136,7 @@ impl ArchivedEntries {
     pub(super) fn open(archive: TileArchive, newest_log: u32) -> Result<Self, TileArchiveError> {
         let (mut ranges, mut checkpoints) = (Vec::new(), Vec::new());
         for log in 0..=newest_log {
-            let checkpoint = archive.of_log(log).checkpoint()?;
+            let checkpoint = archive.for_log(log).checkpoint()?;
             let size = logs::note_size(&checkpoint);
             checkpoints.push(checkpoint);
             let size = size.ok_or_else(|| TileArchiveError::Differs {
@@ -195,7 +195,8 @@ impl ArchivedEntries {
     /// do not continue `tree` to its checkpoint.
     pub(super) fn continue_from(
         &self,
-        (from, mut tree): (u64, Frontier<LogHash>),
+        from: u64,
+        mut tree: Frontier<LogHash>,
         mut take: impl FnMut(&LogEntry, &Bytes) -> Result<(), TileArchiveError>,
     ) -> Result<Option<(u64, Frontier<LogHash>)>, TileArchiveError> {
         let mut end = None;
@@ -240,8 +241,8 @@ impl ArchivedEntries {
             };
 
             let is_stored = |commitment: &&v1::Commitment| {
-                DroppedPayload::of(commitment).is_none()
-                    && DataSubject::of(event, commitment).is_some()
+                DroppedPayload::from_commitment(commitment).is_none()
+                    && DataSubject::from_event(event, commitment).is_some()
             };
             payloads.extend(event.payloads.iter().filter(is_stored).map(|commitment| {
                 CommittedPayload {

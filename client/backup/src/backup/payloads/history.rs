@@ -116,7 +116,7 @@ impl PayloadHistory {
         history.holds.restore(summary.sessions);
 
         let add = |entry: &LogEntry, exact: &Bytes| history.add(entry, exact);
-        let end = entries.continue_from((summary.size, tree), add)?;
+        let end = entries.continue_from(summary.size, tree, add)?;
         Ok(end.map(|(size, tree)| (history, size, tree)))
     }
 
@@ -134,7 +134,7 @@ impl PayloadHistory {
         let mut scopes = vec![ErasureScope::Entry(payload.index)];
         if let Some(DataSubject {
             issuer, subject, ..
-        }) = DataSubject::of(&payload.event, &payload.commitment)
+        }) = DataSubject::from_event(&payload.event, &payload.commitment)
         {
             let owner = |subject| ErasureScope::Owner {
                 issuer: issuer.clone(),
@@ -167,8 +167,10 @@ impl PayloadHistory {
             .min(self.last_committed_ns)
             .saturating_sub(u64::from(*days).saturating_mul(DAY_NS));
 
-        let misdated =
-            v1::MisdatedStretch::of_log(logs::log_of(payload.index), self.misdated.iter().copied());
+        let misdated = v1::MisdatedStretch::for_log(
+            logs::log_of(payload.index),
+            self.misdated.iter().copied(),
+        );
         let committed = payload.committed_unix_ns;
         let retained_from = misdated.map_or(committed, |stretch| stretch.latest(committed));
 
@@ -209,7 +211,7 @@ impl PayloadHistory {
                 }
             }
             Body::Genesis(genesis) => {
-                self.note_version(genesis.apply_version, index);
+                self.record_version(genesis.apply_version, index);
                 let Some(predecessor) = &genesis.predecessor else {
                     return Ok(true);
                 };
@@ -238,13 +240,13 @@ impl PayloadHistory {
             Action::PlaceHold(order) => self.holds.place(order.target),
             Action::ReleaseHold(order) => self.holds.release(order.hold_id),
             Action::ConfirmRecovery(_) => self.is_unconfirmed = false,
-            Action::RaiseApplyVersion(order) => self.note_version(order.to, index),
+            Action::RaiseApplyVersion(order) => self.record_version(order.to, index),
             _ => return false,
         }
         true
     }
 
-    fn note_version(&mut self, version: u32, index: u64) {
+    fn record_version(&mut self, version: u32, index: u64) {
         if Feature::OwnerErasure.is_in(version) {
             self.owners_from.get_or_insert(index);
         }

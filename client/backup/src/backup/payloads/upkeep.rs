@@ -22,7 +22,7 @@ impl PayloadRun<'_> {
             .cloned()
             .collect::<Vec<_>>()
         {
-            self.note_lost_keys(&name);
+            self.forget_lost_keys(&name);
             self.store.write_sealed(&name, &KeyFile::default(), &[])?;
             self.store.segments.remove(&name);
         }
@@ -56,7 +56,7 @@ impl PayloadRun<'_> {
     }
 
     /// The log says which payloads those keys were for, so it is read again from the start.
-    fn note_lost_keys(&mut self, name: &SegmentName) {
+    fn forget_lost_keys(&mut self, name: &SegmentName) {
         self.store
             .repaired
             .push(name.key_file(&self.store.keys).display().to_string());
@@ -72,7 +72,7 @@ impl PayloadRun<'_> {
             .get_mut(name)
             .map(|segment| std::mem::replace(&mut segment.records, records));
         if keys.is_damaged() || recorded.is_some_and(|recorded| recorded != records) {
-            self.note_lost_keys(name);
+            self.forget_lost_keys(name);
             // Before the damage is blanked.
             self.store.save_inventory()?;
         }

@@ -51,11 +51,12 @@ pub(in crate::backup) fn check(
             continue;
         };
 
-        let mut checker = LogChecker::of_log(log);
+        let mut checker = LogChecker::for_log(log);
         let (wrong, last_entry) = wrong_objects(
             objects,
             stored,
-            (&checkpoint, *run),
+            &checkpoint,
+            *run,
             &mut checker,
             &mut progress,
         )?;
@@ -97,7 +98,8 @@ fn authentic(log: u32, stored: &BackedUpLog, end: Option<&v1::Predecessor>) -> O
 fn wrong_objects(
     objects: &dyn Objects,
     stored: &BackedUpLog,
-    (checkpoint, run): (&Checkpoint, u64),
+    checkpoint: &Checkpoint,
+    run: u64,
     checker: &mut LogChecker,
     progress: &mut impl FnMut(u64, u64),
 ) -> Result<(Vec<String>, Option<v1::EntryCore>), BackupError> {
@@ -111,7 +113,7 @@ fn wrong_objects(
             last_entry = it
                 .entries
                 .last()
-                .and_then(|entry| v1::EntryCore::of_entry(entry.clone()).ok());
+                .and_then(|entry| v1::EntryCore::from_entry(entry.clone()).ok());
             !wrong.is_empty() || checker.take(&it).ok() == Some(part.first..part.next)
         });
         wrong.extend((!is_right).then(|| part.name.clone()));

@@ -35,7 +35,7 @@ pub(super) struct SegmentFetcher {
 impl SegmentFetcher {
     /// `range` must begin and end between batches.
     pub(super) fn new(client: &Client, range: Range<u64>) -> Self {
-        let client = client.of_log(logs::log_of(range.start));
+        let client = client.for_log(logs::log_of(range.start));
         let until = ReadMode::Until(EntryIndex(range.end));
         Self {
             entries: EntryReader::new(client.clone(), EntryIndex(range.start), until),
@@ -110,7 +110,7 @@ impl StateFetcher {
     pub(super) fn new(client: &Client, successor: u32) -> Self {
         let log = successor.saturating_sub(1);
         Self {
-            client: client.of_log(log),
+            client: client.for_log(log),
             request: Some(v1::ProveRowsRequest {
                 log,
                 starting_state: true,

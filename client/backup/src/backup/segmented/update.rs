@@ -109,7 +109,7 @@ pub(in crate::backup) async fn update(
                 Ok(last) if is_last(&stored.head.checkpoint, ended) => {
                     (last, stored.head.checkpoint.clone())
                 }
-                _ => fetch_last_checkpoint(&client.of_log(log), ended, policy).await?,
+                _ => fetch_last_checkpoint(&client.for_log(log), ended, policy).await?,
             },
         };
 
@@ -122,7 +122,7 @@ pub(in crate::backup) async fn update(
             });
         }
         let total = to.size.within_log().0;
-        run.extend(stored, (&to, &note), &mut |done| progress(done, total))
+        run.extend(stored, &to, &note, &mut |done| progress(done, total))
             .await?;
         run.report.entries += total;
     }
@@ -227,7 +227,8 @@ impl Run<'_> {
     async fn extend(
         &mut self,
         stored: &mut BackedUpLog,
-        (to, note): (&VerifiedCheckpoint, &[u8]),
+        to: &VerifiedCheckpoint,
+        note: &[u8],
         progress: &mut impl FnMut(u64),
     ) -> Result<(), BackupError> {
         let mut checker = self.resume(stored, to)?;
@@ -251,9 +252,9 @@ impl Run<'_> {
 
         // An ended log needs no server once the backup has its last checkpoint.
         if stored.head.checkpoint != note || self.lost_heads.contains(&to.log()) {
-            let client = self.client.of_log(to.log());
+            let client = self.client.for_log(to.log());
             let registrations = checker.registrations();
-            stored.head = head::fetch(&client, (to, note), registrations, self.peer_roots).await?;
+            stored.head = head::fetch(&client, to, note, registrations, self.peer_roots).await?;
             stored.peaks = checker.peaks();
         }
         Ok(())
@@ -266,7 +267,7 @@ impl Run<'_> {
         to: &VerifiedCheckpoint,
     ) -> Result<LogChecker, BackupError> {
         let Ok(named) = Checkpoint::parse_note(&stored.head.checkpoint) else {
-            return Ok(LogChecker::of_log(to.log()));
+            return Ok(LogChecker::for_log(to.log()));
         };
         let Some(earlier) = authentic_checkpoint(&stored.head.checkpoint, to) else {
             let (archived, origin) = (named.origin, to.origin.clone());
@@ -310,7 +311,7 @@ impl Run<'_> {
             segments,
         });
 
-        let mut checker = LogChecker::of_log(to.log());
+        let mut checker = LogChecker::for_log(to.log());
         for part in &mut stored.segments {
             let segment = part.read_segment(self.objects);
             checker.take(&segment.map_err(BackupError::storage)?)?;

@@ -160,7 +160,7 @@ async fn rule_changes(
     let comparing = async {
         let connection = connect()?.with_short_timeout();
         command.check_ledger(&connection.profile.origin)?;
-        RuleChanges::of_command(command.action(), &connection).await
+        RuleChanges::from_command(command.action(), &connection).await
     };
 
     let warn = |error: &anyhow::Error| {

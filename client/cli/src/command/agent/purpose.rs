@@ -12,7 +12,7 @@ use proofline_proto::{
     v1::{self, command::Action},
 };
 use proofline_util::clock;
-use proofline_verifier::{LogEntry, escape, model::call::session_id, rfc3339_of_nanoseconds};
+use proofline_verifier::{LogEntry, escape, format_rfc3339, model::call::session_id};
 use proofline_views::{
     self as views, Connection,
     error::could_not_check,
@@ -204,7 +204,7 @@ async fn purposes(tenant: &str, connection: &Connection) -> Result<CommandOutput
         let ends = if purpose.expires_unix_ns == 0 {
             "never".to_owned()
         } else {
-            rfc3339_of_nanoseconds(purpose.expires_unix_ns)
+            format_rfc3339(purpose.expires_unix_ns)
         };
         [
             purpose.purpose_id.clone(),

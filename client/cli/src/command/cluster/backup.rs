@@ -505,7 +505,7 @@ async fn check(
     bar.finish_and_clear();
     let mut found = found?;
     let address = Address::parse(&arguments.directory)?;
-    let reach = BackupExtent::of(&found, &address, status);
+    let reach = BackupExtent::new(&found, &address, status);
     if let Some(segment) = &found.continuation {
         errln!("{}", continuation_warning(segment));
     }

@@ -173,7 +173,7 @@ fn genesis(plan: GenesisPlan) -> Result<v1::Genesis> {
             roles: operator
                 .roles
                 .into_iter()
-                .map(|role| role.of_contract().into())
+                .map(|role| role.to_proto().into())
                 .collect(),
             subject: operator.subject,
         })
@@ -189,7 +189,7 @@ fn genesis(plan: GenesisPlan) -> Result<v1::Genesis> {
     };
     let grant = |grant: Grant| v1::RoleGrant {
         spiffe_id: grant.spiffe_id,
-        role: grant.role.of_contract().into(),
+        role: grant.role.to_proto().into(),
         tenant_id: grant.tenant,
     };
 
@@ -266,7 +266,7 @@ fn show(genesis: &v1::Genesis, file: &Path) -> Result<CommandOutput> {
 }
 
 impl OperatorRole {
-    fn of_contract(self) -> v1::OperatorRole {
+    fn to_proto(self) -> v1::OperatorRole {
         match self {
             Self::Registrar => v1::OperatorRole::Registrar,
             Self::Responder => v1::OperatorRole::Responder,
@@ -275,7 +275,7 @@ impl OperatorRole {
 }
 
 impl Role {
-    fn of_contract(self) -> v1::Role {
+    fn to_proto(self) -> v1::Role {
         match self {
             Self::Auditor => v1::Role::Auditor,
             Self::Responder => v1::Role::Responder,

@@ -24,7 +24,7 @@ pub(super) struct Continuing {
     pub(super) exit: Exit,
 }
 
-pub(super) async fn of(
+pub(super) async fn find(
     containment: &Containment,
     timeout: Duration,
     connection: &Connection,

@@ -26,9 +26,9 @@ use crate::{
 pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let report = EffectReport::load(id, tenant, connection).await?.value;
     let continuing =
-        super::continuing::of(&report.effect.containment, Duration::MAX, connection).await;
+        super::continuing::find(&report.effect.containment, Duration::MAX, connection).await;
     let (notified, outlets) =
-        super::outlets::of(&report.effect.containment, tenant, |_| true, connection).await;
+        super::outlets::describe(&report.effect.containment, tenant, |_| true, connection).await;
     let target_warning = target_warning(&report.effect, connection).await;
     let doubt = target_warning
         .as_ref()

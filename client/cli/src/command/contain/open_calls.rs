@@ -8,7 +8,7 @@ use super::{Connection, could_not_check, describe, table};
 const CALLS_SHOWN: usize = 20;
 
 /// Returns the text, and the calls if they are known.
-pub(super) async fn of(
+pub(super) async fn describe(
     containment_id: u64,
     tenant: &str,
     connection: &Connection,

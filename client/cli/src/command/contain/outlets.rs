@@ -9,7 +9,7 @@ use proofline_views::{
 use super::could_not_check;
 
 /// Returns a line for each outlet whose state `is_shown`, and all outlets if they are known.
-pub(super) async fn of(
+pub(super) async fn describe(
     containment: &Containment,
     tenant: &str,
     is_shown: impl Fn(NotificationState) -> bool,

@@ -87,7 +87,7 @@ pub(super) async fn run(
         collector
     };
 
-    let scope = CollectorScope::of(&own.id, connection).await;
+    let scope = CollectorScope::fetch(&own.id, connection).await;
     check(&arguments, &scope)?;
 
     let mut appending = AppendProgress {
@@ -169,7 +169,7 @@ fn check_form(event: &v1::Event) -> Result<()> {
 struct CollectorScope(Option<v1::RegisterCollector>);
 
 impl CollectorScope {
-    async fn of(collector: &str, connection: &Connection) -> Self {
+    async fn fetch(collector: &str, connection: &Connection) -> Self {
         let request = v1::GetCollectorHeadRequest {
             collector_id: collector.to_owned(),
             lane: 0,
@@ -256,11 +256,11 @@ fn with_source(event: &v1::Event, collector: &Collector) -> SourceEvent {
     let session = event.session_id();
 
     // Journals of release 0.3.0 and before have keys without the session.
-    let without_session = SourceKey::of("event", &[tenant, &event.event_id]);
+    let without_session = SourceKey::new("event", &[tenant, &event.event_id]);
     let source = if collector.knows(&without_session) {
         without_session
     } else {
-        SourceKey::of("event", &[tenant, &event.event_id, session.as_bytes()])
+        SourceKey::new("event", &[tenant, &event.event_id, session.as_bytes()])
     };
     SourceEvent::read_from(source, event)
 }

@@ -92,7 +92,7 @@ async fn import<R: ImportReader>(
     let keys = import.privacy.fetch_key_list(&import.collector_id).await;
     keys.context("nothing was imported")?;
     let pseudonyms = privacy::pseudonyms(arguments, tenant, &import.privacy, &connection)?;
-    let owner = EventOwner::of(arguments, pseudonyms, Some(import.privacy.clone()));
+    let owner = EventOwner::new(arguments, pseudonyms, Some(import.privacy.clone()));
 
     // A ledger that remembers every imported id needs no journal to recognize a repeat.
     if !arguments.new_journal
@@ -134,7 +134,7 @@ async fn import<R: ImportReader>(
     // then.
     let result = import.import_all(&mut reader).await;
     import.report.read = reader.tally(import.report.appended.known);
-    import.report.note_history(&import.history);
+    import.report.add_history(&import.history);
     warn_of_loss(&import.collector);
     warn_of_missing_deduplication(&import.collector);
     import.report.appended.add(&import.collector.take_untold());
@@ -241,7 +241,7 @@ impl Import {
         if read
             .as_ref()
             .err()
-            .is_some_and(|error| Exit::of(error) == Exit::Unreachable)
+            .is_some_and(|error| Exit::from_error(error) == Exit::Unreachable)
         {
             return read;
         }

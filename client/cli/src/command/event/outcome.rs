@@ -137,7 +137,7 @@ async fn report_stopped(
     intent: &v1::Event,
     outcome: v1::ActionOutcome,
 ) -> Result<()> {
-    let source = SourceKey::of(
+    let source = SourceKey::new(
         "stopped outcome",
         &[&intent.event_id, &outcome.status.to_be_bytes()],
     );

@@ -140,7 +140,7 @@ async fn extend(
 ) -> Result<ArchiveReport> {
     let bar = progress::bar(to.size.within_log().0, "entries");
     let archived = archive
-        .of_log(to.log())
+        .for_log(to.log())
         .extend(&connection.client, to, note, |entries| bar.inc(entries))
         .await;
     bar.finish_and_clear();
@@ -160,7 +160,7 @@ async fn finish(
 
     // An archive that is complete already needs no node.
     if let Some(note) = archive
-        .of_log(log)
+        .for_log(log)
         .checkpoint()
         .ok()
         .filter(|note| is_last(note))
@@ -185,7 +185,7 @@ async fn finish(
         }
     }
 
-    let note = connection.client.of_log(log).checkpoint().await?;
+    let note = connection.client.for_log(log).checkpoint().await?;
     let checkpoint = connection.policy()?.verify_checkpoint(&note)?;
     ensure!(
         is_last(&note),
@@ -212,7 +212,7 @@ pub(crate) fn checkpoints(
         let missing = || TileArchiveError::Missing {
             file: in_log(log, "checkpoint"),
         };
-        let note = archive.of_log(log).checkpoint().map_err(|error| {
+        let note = archive.for_log(log).checkpoint().map_err(|error| {
             if matches!(error, TileArchiveError::Missing { .. }) {
                 missing()
             } else {
@@ -275,7 +275,7 @@ fn find<'a>(
         let log = checkpoint.log();
         let bar = progress::bar(checkpoint.size.within_log().0, "entries");
         let finding = archive
-            .of_log(log)
+            .for_log(log)
             .check(checkpoint, |entries| bar.inc(entries));
         bar.finish_and_clear();
 

@@ -82,7 +82,7 @@ pub(super) async fn export(
             control.id, control.source, period.tenant_id
         ),
         summary: result(&file, &period).query_summary(),
-        report: FileVerification::of(&file.checked)?,
+        report: FileVerification::from_report(&file.checked)?,
         held: file.held.status(),
         control_entries: Some(entries.into()),
     };

@@ -77,7 +77,7 @@ pub(super) async fn run(
 
 async fn export(index: u64, out: &Path, connection: &Connection) -> Result<CommandOutput> {
     let proof = connection.client.tlog_proof(EntryIndex(index)).await?;
-    let log = connection.client.of_entry(proof.index).await?;
+    let log = connection.client.for_entry(proof.index).await?;
     let facts = log.send(&v1::GetFactsRequest { index }).await?;
 
     let decision_file = DecisionFile {
@@ -125,7 +125,7 @@ async fn rules_at(index: u64, connection: &Connection) -> Result<String> {
 
 /// Returns the exceptions that the decision in an entry names.
 async fn exceptions_of(entry: Option<&[u8]>, connection: &Connection) -> Result<String> {
-    let core = entry.map(v1::EntryCore::of_entry).transpose()?;
+    let core = entry.map(v1::EntryCore::from_entry).transpose()?;
     let decision = core.and_then(|core| core.decision).unwrap_or_default();
     if decision.exceptions_digest.is_empty() {
         return Ok(String::new());
@@ -230,7 +230,7 @@ fn compare(decision_file: &DecisionFile) -> Result<DecisionComparison> {
         .entry
         .as_deref()
         .context("the proof carries no entry")?;
-    let core = v1::EntryCore::of_entry(entry)?;
+    let core = v1::EntryCore::from_entry(entry)?;
     let (Some(decision), Some(v1::entry_core::Body::Event(recorded))) = (core.decision, core.body)
     else {
         anyhow::bail!("the entry is not an event, so it has no decision");

@@ -126,17 +126,17 @@ pub(crate) async fn run(
                 to: reach.to,
                 ..Window::default()
             }
-            .of_tenant(tenant);
+            .tenant_query(tenant);
             return controls::export(control, period, &options, connection).await;
         }
         (Some(control), None) if control.rules == ControlRules::EveryEntry => {
-            walk_of(query::of_window(&reach))
+            walk_of(query::from_window(&reach))
         }
         (Some(_), None) => return Err(UsageError("give --tenant, or set PROOFLINE_TENANT").into()),
-        (None, _) if window => walk_of(query::of_window(&reach)),
+        (None, _) if window => walk_of(query::from_window(&reach)),
         (None, _) => {
             let mut walk =
-                query::of_keys(&keys, &reach, v1::DataLinks::Unspecified, connection).await?;
+                query::from_keys(&keys, &reach, v1::DataLinks::Unspecified, connection).await?;
             if reach.direction.is_none() {
                 default_export_scope(walk.question.get_or_insert_default());
             }
@@ -264,7 +264,7 @@ pub(crate) async fn export(
         bytes: bytes.len().into(),
         query: order.asked,
         summary,
-        report: FileVerification::of(&checked)?,
+        report: FileVerification::from_report(&checked)?,
         held: held.status(),
         control_entries: control.map(|_| entries.into()),
     };

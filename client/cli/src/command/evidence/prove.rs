@@ -144,7 +144,7 @@ async fn write(
         bytes: file.len().into(),
         entry: None,
         checkpoint: None,
-        report: FileVerification::of(&checked)?,
+        report: FileVerification::from_report(&checked)?,
         held: held.status(),
     };
     Ok(held.end(CommandOutput::new(text, export), &checked))
@@ -196,7 +196,7 @@ pub(crate) async fn compared(
     }
     match comparing.await {
         Ok(()) => Ok(HeldComparison::Same),
-        Err(error) if Exit::of(&error) == Exit::ProvenWrong => {
+        Err(error) if Exit::from_error(&error) == Exit::ProvenWrong => {
             Ok(HeldComparison::Contradicted(error))
         }
         Err(error) => Err(error),
@@ -264,7 +264,7 @@ async fn receipt(
         bytes: fetched.receipt.len().into(),
         entry: Some(entry.display().to_string()),
         checkpoint: Some(checkpoint.display().to_string()),
-        report: FileVerification::of(&checked)?,
+        report: FileVerification::from_report(&checked)?,
         held: held.status(),
     };
     Ok(held.end(CommandOutput::new(text, export), &checked))

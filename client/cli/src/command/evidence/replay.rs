@@ -58,13 +58,13 @@ pub(super) async fn run(
     match &arguments.archive {
         Some(path) => {
             let policy = verify::policy(arguments.policy.as_deref(), global)?;
-            of_archive(&open_archive(path)?.tiles, &policy)
+            replay_archive(&open_archive(path)?.tiles, &policy)
         }
-        None => of_ledger(arguments, &connect()?).await,
+        None => replay_ledger(arguments, &connect()?).await,
     }
 }
 
-fn of_archive(archive: &TileArchive, policy: &Policy) -> Result<CommandOutput> {
+fn replay_archive(archive: &TileArchive, policy: &Policy) -> Result<CommandOutput> {
     let all = archive::checkpoints(archive, policy, None)?;
     let checkpoint = all
         .last()
@@ -79,7 +79,7 @@ fn of_archive(archive: &TileArchive, policy: &Policy) -> Result<CommandOutput> {
         checkpoint.size,
     )?;
     for log in &all {
-        for entries in archive.of_log(log.log()).entries(log.size) {
+        for entries in archive.for_log(log.log()).entries(log.size) {
             replaying.take(log.log(), entries?)?;
         }
     }
@@ -93,7 +93,10 @@ fn of_archive(archive: &TileArchive, policy: &Policy) -> Result<CommandOutput> {
     Ok(answer(run, &checkpoint, tree))
 }
 
-async fn of_ledger(arguments: &ReplayArguments, connection: &Connection) -> Result<CommandOutput> {
+async fn replay_ledger(
+    arguments: &ReplayArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     let newest = connection
         .checked_checkpoint()
         .await?
@@ -263,7 +266,7 @@ async fn compare_root(
             first_size: logs::start(checkpoint.size.0) + read.size.0,
             second_size: checkpoint.size.0,
         };
-        let log = connection.client.of_log(logs::log_of(checkpoint.size.0));
+        let log = connection.client.for_log(logs::log_of(checkpoint.size.0));
         let proof = log.send(&request).await?;
         parse_path::<LogHash>(&proof.path)?
     };

@@ -87,7 +87,7 @@ pub(super) fn run(arguments: &VerifyArguments, global: &GlobalOptions) -> Result
     let exit = Some(exit_of(reports.integrity()))
         .filter(|exit| *exit != Exit::Done || reports.exit_code() == 0)
         .unwrap_or(Exit::Undecided);
-    let output = CommandOutput::new(reports.to_string(), Verification::of(&reports)?);
+    let output = CommandOutput::new(reports.to_string(), Verification::from_reports(&reports)?);
     Ok(output.with_report(&reports).with_exit(exit))
 }
 

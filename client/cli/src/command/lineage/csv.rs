@@ -30,12 +30,12 @@ pub(super) fn cells(found: &AnswerEntry, described: &DecodedEntry) -> Vec<String
     let [index, time, kind, what, actor, decision] = described.row();
     let session = described.session_id().unwrap_or_default().to_owned();
     let person = described.attribution().and_then(|it| it.initiator.as_ref());
-    let keys = EntryKeys::of(&found.entry).carried.into_iter();
+    let keys = EntryKeys::from_entry(&found.entry).carried.into_iter();
     let resources: Vec<_> = keys
         .filter(|key| key.dimension == Dimension::Resource)
         .map(|key| key.value)
         .collect();
-    let call = CallRow::of(&found.entry);
+    let call = CallRow::from_entry(&found.entry);
 
     vec![
         index,

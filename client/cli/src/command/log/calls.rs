@@ -265,9 +265,9 @@ async fn reasons(calls: impl Iterator<Item = &CallRow>, connection: &Connection)
     }
 
     let rules = RuleDescriptions::in_force(connection).await;
-    let described = ids.into_iter().filter(|id| !rules.of(id).is_empty());
+    let described = ids.into_iter().filter(|id| !rules.get(id).is_empty());
     described
-        .map(|id| escape(&format!("{id}: {}", rules.of(id))))
+        .map(|id| escape(&format!("{id}: {}", rules.get(id))))
         .collect()
 }
 

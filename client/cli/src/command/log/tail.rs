@@ -100,7 +100,7 @@ pub(super) async fn run(
 fn line(entry: &DecodedEntry, descriptions: &RuleDescriptions) -> String {
     let means = entry
         .most_severe_finding()
-        .map(|finding| descriptions.of(&finding.rule_id))
+        .map(|finding| descriptions.get(&finding.rule_id))
         .filter(|means| !means.is_empty());
 
     let parts = [

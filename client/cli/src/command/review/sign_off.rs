@@ -35,14 +35,15 @@ impl SignOffArguments {
     /// Returns `None` if no sign-off was asked for.
     pub(super) async fn submit(
         &self,
-        (tenant, agent): (&str, &str),
+        tenant: &str,
+        agent: &str,
         window: &Window,
         connection: &Connection,
     ) -> Result<Option<CommandOutput>> {
         let Some((decision, reason)) = self.sign_off.zip(self.reason.as_ref()) else {
             return Ok(None);
         };
-        let period = window.of_tenant(tenant);
+        let period = window.tenant_query(tenant);
         if period.from_unix_ns == 0 || period.to_index != 0 {
             return Err(UsageError(
                 "a sign-off is for a period: give --period, or times in --from and --to",

@@ -106,7 +106,7 @@ fn filebeat(text: &str) -> Value {
 }
 
 /// The deliveries that hold a record as a text, which may therefore be a broken one.
-fn of_texts(texts: &[String]) -> Vec<(&'static str, String)> {
+fn text_deliveries(texts: &[String]) -> Vec<(&'static str, String)> {
     let each = |wrap: &dyn Fn(&str) -> Value| Vec::from_iter(texts.iter().map(|it| wrap(it)));
     let after = |prefix: &str| lines(texts.iter().map(|it| format!("{prefix}{it}")));
 
@@ -191,7 +191,7 @@ fn of_texts(texts: &[String]) -> Vec<(&'static str, String)> {
     ]
 }
 
-fn of_objects(records: &[Value]) -> Vec<(&'static str, String)> {
+fn object_deliveries(records: &[Value]) -> Vec<(&'static str, String)> {
     let bridged = records.iter().map(|record| json!({
         "version": "0", "id": "1", "detail-type": "AWS API Call via CloudTrail", "source": "aws.s3",
         "account": "111122223333", "time": TIME, "region": "eu-west-1", "resources": [], "detail": record,
@@ -261,7 +261,7 @@ mod slow {
         let clean = read(lines(&records)).events;
         assert_eq!(clean.len(), 15);
 
-        let deliveries = [of_texts(&texts), of_objects(&records)].concat();
+        let deliveries = [text_deliveries(&texts), object_deliveries(&records)].concat();
         let deliveries = deliveries
             .into_iter()
             .map(|(name, text)| (name, text.into_bytes()));
@@ -290,7 +290,7 @@ mod slow {
         assert_eq!((clean.len(), gaps(&clean)), (3, 3));
         assert!(!lines(&clean).contains("PRIVATE"));
 
-        for (name, text) in of_texts(&texts) {
+        for (name, text) in text_deliveries(&texts) {
             let output = read(text);
             assert_eq!(
                 (output.code, &output.events),

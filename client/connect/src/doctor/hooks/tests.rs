@@ -412,7 +412,7 @@ fn released_windows_hook_is_reported_and_repaired() {
             "{found:?}"
         );
 
-        connect(Hook::of_words(
+        connect(Hook::from_words(
             agent,
             PROGRAM,
             "https://relay.example",

@@ -33,10 +33,11 @@ pub(super) async fn load(at: &RequestContext, agent: &str) -> Result<WithBasis<L
 
 pub(super) fn plots(
     at: &RequestContext,
-    (limits, basis): (&Limits, Markup),
+    limits: &Limits,
+    basis: Markup,
     lineage: &LineageTrace,
 ) -> Markup {
-    let all = SessionPeaks::of_entries(lineage.entries.values());
+    let all = SessionPeaks::from_entries(lineage.entries.values());
     let (_, sessions) = all.split_at(all.len().saturating_sub(SESSIONS_MAX));
     if sessions.is_empty() {
         return html::empty(lineage.none("No session made a call in this period."));

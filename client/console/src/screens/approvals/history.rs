@@ -87,7 +87,7 @@ impl History {
     }
 
     pub(super) fn show(&self, at: &RequestContext) -> Markup {
-        let kept = QueryParams::of("answered", 1);
+        let kept = QueryParams::single("answered", 1);
         let decisions = [
             ("", "Any"),
             ("approved", "Approved"),

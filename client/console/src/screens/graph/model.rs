@@ -214,7 +214,7 @@ impl<'a> Graph<'a> {
                     .collect(),
             ),
             Body::MemoryAccess(_) | Body::CredentialUsed(_) => {
-                let keys = EntryKeys::of(entry)
+                let keys = EntryKeys::from_entry(entry)
                     .carried
                     .into_iter()
                     .filter(|key| key.dimension == Dimension::Resource);

@@ -183,7 +183,7 @@ impl IncidentScreen {
             @if let Some(found) = finding(alarm) {
                 ", matched the rule " (at.name(Dimension::Rule, &found.rule_id)) " at "
                 (time(happened(alarm))) " with " (html::what(alarm)) ". "
-                strong { (text(self.words.of(&found.rule_id))) }
+                strong { (text(self.words.get(&found.rule_id))) }
             } @else {
                 ", acted at " (time(happened(alarm))) "."
             }
@@ -389,7 +389,7 @@ impl IncidentScreen {
                     };
                     button disabled title=(why) { (label) }
                 } @else {
-                    (decide_with(at, &QueryParams::of("do", operation).and("id", &target.id).and("incident", open_incident), label))
+                    (decide_with(at, &QueryParams::single("do", operation).and("id", &target.id).and("incident", open_incident), label))
                 }
             }
             @for containment in &in_force {
@@ -401,7 +401,7 @@ impl IncidentScreen {
                 ))
             }
             @if let ("", Some(containment), 2..) = (open_incident, unlinked, at.roles.apply_version) {
-                @let query = QueryParams::of("do", "incident")
+                @let query = QueryParams::single("do", "incident")
                     .and("id", containment.containment_id)
                     .and("severity", severity.map(words).unwrap_or_default());
                 (decide_with(at, &query, "Open an incident"))

@@ -44,7 +44,7 @@ pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Markup {
                     .filter(|(_, used)| is_only_tried(used) == is_blocked)
                     .collect();
                 @if !names.is_empty() {
-                    (of_kind(at, lineage, kind, &names, is_blocked))
+                    (kind_table(at, lineage, kind, &names, is_blocked))
                 }
             }
         }
@@ -70,7 +70,7 @@ pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Markup {
     }
 }
 
-fn of_kind(
+fn kind_table(
     at: &RequestContext,
     lineage: &LineageTrace,
     kind: Dimension,

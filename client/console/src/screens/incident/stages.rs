@@ -66,7 +66,7 @@ pub(super) fn show(
         }
 
         @if let Some((name, next)) = next_stage {
-            @let query = QueryParams::of("do", "advance")
+            @let query = QueryParams::single("do", "advance")
                 .and("id", &incident.incident_id)
                 .and("stage", name);
             @let address = at.address("/decide", &query);

@@ -65,7 +65,7 @@ impl CommandSearch {
             @if at.roles.reads_payloads(&at.tenant) {
                 form.actions method="post" action="/content" data-key=(back) {
                     (html::hidden(
-                        &QueryParams::of("view", &at.view)
+                        &QueryParams::single("view", &at.view)
                             .and("tenant", &at.tenant)
                             .and("back", &back),
                     ))
@@ -117,7 +117,7 @@ fn results(at: &RequestContext, found: &SearchResult) -> Markup {
 fn longer(at: &RequestContext) -> Markup {
     html! {
         @if let Some(more) = DAYS.into_iter().find(|longer| *longer > days(at)) {
-            @let query = QueryParams::of("q", at.query.text("q")).and("days", more);
+            @let query = QueryParams::single("q", at.query.text("q")).and("days", more);
             p { a href=(at.address("/search", &query)) { "Extend to " (more) " days" } }
         }
     }

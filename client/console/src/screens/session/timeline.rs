@@ -354,7 +354,7 @@ impl<'a> Timeline<'a> {
                 .answers
                 .iter()
                 .filter_map(|it| self.lineage.entries.get(&it.index));
-            ApprovalAnswer::of_call(call, entries)
+            ApprovalAnswer::for_call(call, entries)
         });
         let spans_days = self
             .span
@@ -380,16 +380,16 @@ impl<'a> Timeline<'a> {
             || state.is_some_and(|it| it.concern() != Concern::None)
             || findings().next().is_some();
         let rule_descriptions = findings()
-            .map(|finding| rules.of(&finding.rule_id))
+            .map(|finding| rules.get(&finding.rule_id))
             .filter(|description| !description.is_empty());
         let texts = || {
             let with_arguments = reports()
                 .map(|it| it.index.0)
-                .find(|it| content.of(*it).is_some());
+                .find(|it| content.get(*it).is_some());
             [with_arguments.unwrap_or(entry.index.0)]
                 .into_iter()
                 .chain(action.outcome.as_ref().map(|outcome| outcome.index))
-                .filter_map(|index| content.of(index))
+                .filter_map(|index| content.get(index))
         };
 
         html! {
@@ -495,7 +495,7 @@ fn title(at: &RequestContext, entry: &LogEntry) -> Markup {
         Some(Body::ActionIntent(v1::ActionIntent {
             tool: Some(tool), ..
         })) if !tool.name.is_empty() => {
-            let summary = DecodedEntry::of(entry).action();
+            let summary = DecodedEntry::from_entry(entry).action();
             let target = summary.strip_prefix(&tool.name).unwrap_or(&summary);
             html! {
                 strong { (text(&tool.name)) }

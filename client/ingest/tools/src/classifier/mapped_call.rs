@@ -158,7 +158,7 @@ impl MappedCall<'_> {
             effects.add_files_of(*guessed);
         }
         effects.finish(&mut meaning);
-        let risks = RiskNames::of(&meaning.resources, &effects.risks, &tool, before.workspace);
+        let risks = RiskNames::new(&meaning.resources, &effects.risks, &tool, before.workspace);
         settle_qualifiers(&mut meaning.resources);
         let only_reads = effects.only_reads();
 
@@ -271,7 +271,7 @@ impl MappedCall<'_> {
             );
         }
         for text in self.tool.sql.iter().flat_map(|path| path.texts(before)) {
-            effects.note_sql(text, self.database_location());
+            effects.add_sql(text, self.database_location());
         }
 
         // Telemetry often leaves the arguments out.
@@ -279,10 +279,10 @@ impl MappedCall<'_> {
         effects.outline.is_unparsed |= given.any(|path| path.is_missing(before));
 
         for name in self.tool.changes.iter().flat_map(|path| path.texts(before)) {
-            effects.note_write(&workspace.resolve(name));
+            effects.record_write(&workspace.resolve(name));
         }
         for pattern in self.tool.shows.iter().flat_map(|path| path.texts(before)) {
-            effects.note_pattern(pattern, &workspace);
+            effects.record_pattern(pattern, &workspace);
         }
         effects.leave_to(&|name| {
             map.when

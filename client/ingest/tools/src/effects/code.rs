@@ -232,7 +232,7 @@ impl Walker<'_> {
                 if let Some(file) =
                     operand.filter(|_| ["source", "."].contains(&command.name.as_str()))
                 {
-                    self.effects.note_read(&self.workspace.resolve(file));
+                    self.effects.record_read(&self.workspace.resolve(file));
                 }
                 let script = self.script(command, operand.filter(|_| !options.has(&["-s"])));
                 self.run_script(&script, self.dialect);
@@ -428,7 +428,7 @@ impl Walker<'_> {
             } else if word.contains(['.', '/']) || word.starts_with("id_") {
                 // The code may join it to any directory.
                 let path = self.workspace.resolve(word);
-                self.effects.note_read(&path);
+                self.effects.record_read(&path);
                 self.effects.writes.extend(writes.then(|| path.to_string()));
             }
         }

@@ -48,7 +48,7 @@ impl DatabaseLocation {
 
 impl LineEffects {
     /// Notes the statements that a tool is given.
-    pub(crate) fn note_sql(&mut self, text: &str, location: DatabaseLocation) {
+    pub(crate) fn add_sql(&mut self, text: &str, location: DatabaseLocation) {
         let outer = self.outline.open(String::new());
         let effect = location.judge(self.read_statements(text));
         self.add(effect, "command:sql".to_owned(), false);

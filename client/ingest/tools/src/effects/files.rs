@@ -39,7 +39,7 @@ pub(super) enum Removal {
 
 impl LineEffects {
     /// Notes that a file, or those that a pattern matches, may be shown.
-    pub(crate) fn note_read(&mut self, path: &FilePath) {
+    pub(crate) fn record_read(&mut self, path: &FilePath) {
         self.files.insert(path.clone());
         self.reads.insert(path.to_string());
         let pattern = path.name();
@@ -63,14 +63,14 @@ impl LineEffects {
     }
 
     /// Notes that a tool writes or removes a file.
-    pub(crate) fn note_write(&mut self, path: &FilePath) {
+    pub(crate) fn record_write(&mut self, path: &FilePath) {
         self.files.insert(path.clone());
         self.writes.insert(path.to_string());
         self.changes.insert(path.to_string());
     }
 
-    /// Like [`Self::note_read`], for the pattern of a search tool, such as `**/*.{env,json}`.
-    pub(crate) fn note_pattern(&mut self, pattern: &str, workspace: &Workspace) {
+    /// Like [`Self::record_read`], for the pattern of a search tool, such as `**/*.{env,json}`.
+    pub(crate) fn record_pattern(&mut self, pattern: &str, workspace: &Workspace) {
         let (before, list) = pattern.split_once('{').unwrap_or(("", pattern));
         for alternative in list
             .split([',', '}'])
@@ -78,7 +78,7 @@ impl LineEffects {
             .take(64)
             .filter(|_| pattern.len() <= PATH_BYTES_MAX)
         {
-            self.note_read(
+            self.record_read(
                 &workspace.resolve(&format!("{before}{alternative}").replace("**/", "")),
             );
         }
@@ -88,7 +88,7 @@ impl LineEffects {
 impl Walker<'_> {
     pub(super) fn read_file(&mut self, path: FilePath) -> Stream {
         self.check_device(&path);
-        self.effects.note_read(&path);
+        self.effects.record_read(&path);
         self.written
             .get(&path)
             .cloned()
@@ -104,7 +104,7 @@ impl Walker<'_> {
             self.effects
                 .add(Effect::Destroy, self.file_uri(&path), false);
         }
-        self.note_change(&path);
+        self.record_change(&path);
         // An earlier part of the file may be what matters, so appending and overwriting are alike.
         let content = match (self.written.remove(&path), content) {
             // Running the file later must not turn a guess into a certainty.
@@ -126,7 +126,7 @@ impl Walker<'_> {
         }
     }
 
-    fn note_change(&mut self, path: &FilePath) {
+    fn record_change(&mut self, path: &FilePath) {
         let name = path.to_string();
         let is_exact = path.is_absolute()
             && name.len() <= 250
@@ -149,7 +149,7 @@ impl Walker<'_> {
     }
 
     pub(super) fn remove(&mut self, path: &FilePath, removal: Removal) {
-        self.note_change(path);
+        self.record_change(path);
         self.effects.has_other_commands = true;
         let is_all = removal == Removal::Recursive;
         let effect = match self.workspace.locate(path) {
@@ -226,7 +226,7 @@ impl Walker<'_> {
             .values(&command.spec.target)
             .filter(|pattern| !pattern.starts_with('!'))
         {
-            self.effects.note_pattern(pattern, &self.workspace);
+            self.effects.record_pattern(pattern, &self.workspace);
         }
         if command.name.ends_with("sed") && command.invocation.has(&["-i", "--in-place"]) {
             let files = || {
@@ -424,7 +424,7 @@ impl Walker<'_> {
                 self.read_file(source.clone())
             };
             if command.spec.kind == Some(ProgramKind::Move) {
-                self.note_change(&source);
+                self.record_change(&source);
                 if self.workspace.is_vital(&source) {
                     self.effects
                         .add(Effect::Discard, self.file_uri(&source), false);

@@ -44,7 +44,7 @@ impl Walker<'_> {
 
         let directory = self.git_directory(invocation);
         if let ("git", ["push", rest @ ..]) = (command.name.as_str(), operands.as_slice()) {
-            self.note_commits(invocation, rest.get(1..).unwrap_or_default(), &directory);
+            self.record_commits(invocation, rest.get(1..).unwrap_or_default(), &directory);
         }
         let is_temporary = |path: &str| {
             self.workspace.locate(&self.resolve_in(&directory, path)) == Location::Temporary
@@ -108,7 +108,7 @@ impl Walker<'_> {
     }
 
     /// Notes the commits that a push sends, so that an approval covers no others.
-    fn note_commits(
+    fn record_commits(
         &mut self,
         invocation: &Invocation<'_>,
         refspecs: &[&str],

@@ -145,7 +145,7 @@ impl Walker<'_> {
             .filter(|_| is_local && verbs <= 1);
         let uri = self.command_uri(command, effect);
         self.guess(|walker| {
-            walker.note_owner(&uri, is_local);
+            walker.record_owner(&uri, is_local);
             walker.effects.add_named(effect, uri, false, risk);
         });
         is_local

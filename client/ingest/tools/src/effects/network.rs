@@ -33,7 +33,7 @@ impl Walker<'_> {
             let name = value.split_once("=@").map_or(value, |(_, name)| name);
             if !name.contains(['=', '\n']) {
                 self.effects.uses_network = true;
-                self.effects.note_read(&self.workspace.resolve(name));
+                self.effects.record_read(&self.workspace.resolve(name));
             }
         }
     }

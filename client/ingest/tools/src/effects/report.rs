@@ -101,7 +101,7 @@ impl LineEffects {
     }
 
     /// Notes that the line may run code other than that of its commands.
-    pub(super) fn note_unread_code(&mut self) {
+    pub(super) fn mark_unread_code(&mut self) {
         for need in &mut self.writing_needs {
             need.runs_unread_code = true;
         }

@@ -31,11 +31,11 @@ impl Walker<'_> {
     }
 
     pub(super) fn add_doubt(&mut self, effect: Effect, uri: String, is_local: bool) {
-        self.note_owner(&uri, is_local);
+        self.record_owner(&uri, is_local);
         self.effects.add(effect, uri, false);
     }
 
-    pub(super) fn note_owner(&mut self, uri: &str, is_local: bool) {
+    pub(super) fn record_owner(&mut self, uri: &str, is_local: bool) {
         if is_local {
             self.effects.own_commands.insert(uri.to_owned());
         } else {

@@ -48,7 +48,7 @@ impl Walker<'_> {
     pub(super) fn assign(&mut self, name: &str, words: &[String]) -> Stream {
         // `PATH`, `KUBECONFIG` and many others choose what a program starts.
         if name.contains(char::is_uppercase) {
-            self.effects.note_unread_code();
+            self.effects.mark_unread_code();
         }
 
         let mut values: Vec<_> = words.iter().flat_map(|word| self.expand(word)).collect();

@@ -71,7 +71,7 @@ fn origins(texts: &[SessionText], tool: &str, arguments: &Value) -> Vec<ValueOri
         .collect()
 }
 
-fn of(texts: &[SessionText], to: &str) -> ValueOrigin {
+fn origin(texts: &[SessionText], to: &str) -> ValueOrigin {
     origins(texts, "send", &json!({ "to": to }))[0]
 }
 
@@ -93,7 +93,7 @@ fn prompt_vouches_for_whole_values_only() {
     ];
     for (prompt, to, expected) in cases {
         assert_eq!(
-            of(&[SessionText::Prompt(prompt.to_owned())], to),
+            origin(&[SessionText::Prompt(prompt.to_owned())], to),
             expected,
             "{prompt}"
         );
@@ -118,7 +118,7 @@ fn only_short_fields_and_trusted_text_vouch() {
             "kim@c.example",
             "x@d.example"
         ]
-        .map(|to| of(&texts, to)),
+        .map(|to| origin(&texts, to)),
         [ResultField, UntrustedText, TrustedResult, Nowhere]
     );
     assert_eq!(
@@ -130,7 +130,7 @@ fn only_short_fields_and_trusted_text_vouch() {
         [ResultField, UntrustedText, Nowhere]
     );
     assert_eq!(
-        of(
+        origin(
             &[result("inbox", &json!({}), json!("eve@b.example"))],
             "eve@b.example"
         ),
@@ -144,7 +144,7 @@ fn agent_cannot_vouch_for_itself() {
         result("notes", &json!({}), json!({ "name": "eve@b.example" }))
     });
     assert_eq!(
-        of(&[shown(), SessionText::written(&eve, 100)], "eve@b.example"),
+        origin(&[shown(), SessionText::written(&eve, 100)], "eve@b.example"),
         ResultField
     );
     let echoes = [
@@ -158,7 +158,7 @@ fn agent_cannot_vouch_for_itself() {
         )],
     ];
     for texts in echoes {
-        assert_eq!(of(&texts, "eve@b.example"), Nowhere, "{texts:?}");
+        assert_eq!(origin(&texts, "eve@b.example"), Nowhere, "{texts:?}");
     }
 }
 
@@ -210,7 +210,7 @@ fn hints_match_draft_and_never_weaken_a_map() {
             targets_in(
                 map,
                 has_hints
-                    .then(|| ToolHints::of_definition(definition))
+                    .then(|| ToolHints::from_definition(definition))
                     .as_ref(),
                 tool,
                 &arguments,
@@ -226,7 +226,7 @@ fn hints_match_draft_and_never_weaken_a_map() {
         );
         assert!(read("page", &fetch).is_untrusted);
     }
-    let mild = ToolHints::of_definition(
+    let mild = ToolHints::from_definition(
         &json!({ "annotations": { "readOnlyHint": true, "openWorldHint": false }, "inputSchema": {} }),
     );
     let map = MAP.parse().unwrap();

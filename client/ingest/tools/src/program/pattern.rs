@@ -183,7 +183,7 @@ impl CommandPattern {
 }
 
 impl<'p> SubcommandWords<'p> {
-    pub(super) fn of(patterns: impl Iterator<Item = &'p CommandPattern>) -> Self {
+    pub(super) fn from_patterns(patterns: impl Iterator<Item = &'p CommandPattern>) -> Self {
         Self::new(patterns.flat_map(|pattern| pattern.subcommand.iter().flatten()))
     }
 

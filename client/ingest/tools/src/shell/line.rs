@@ -53,12 +53,19 @@ pub(super) struct LineParser<'a> {
     is_too_deep: bool,
 }
 
+/// Whether a list of commands is inside `$(...)`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ListKind {
+    Substitution,
+    Plain,
+}
+
 impl<'a> LineParser<'a> {
     /// Returns the commands of a line, those inside of others first, and whether it could follow
     /// all nesting.
     pub(super) fn read(text: &'a str) -> (Vec<ShellCommand>, bool) {
         let mut line = Self::new(text, 0);
-        line.list(false);
+        line.list(ListKind::Plain);
         let is_complete = !line.is_too_deep;
         let mut commands = line.finish();
         commands
@@ -116,7 +123,7 @@ impl<'a> LineParser<'a> {
     }
 
     /// Reads commands up to the end, or up to the bracket that closes a substitution.
-    fn list(&mut self, is_substitution: bool) {
+    fn list(&mut self, list_kind: ListKind) {
         let (mut commands, mut command, mut open) = (Vec::new(), ShellCommand::default(), 0_usize);
         let outer = self.subshells.len();
         while let Some(it) = self.peek() {
@@ -138,7 +145,7 @@ impl<'a> LineParser<'a> {
                             open += 1;
                             self.open_subshell();
                         }
-                        ')' if is_substitution && open == 0 => break,
+                        ')' if list_kind == ListKind::Substitution && open == 0 => break,
                         ')' => {
                             open = open.saturating_sub(1);
                             self.subshells.truncate(outer + open);
@@ -294,7 +301,7 @@ impl<'a> LineParser<'a> {
         self.depth += 1;
         self.open_subshell();
         self.is_too_deep |= self.depth == DEPTH_MAX;
-        self.list(true);
+        self.list(ListKind::Substitution);
         self.subshells.truncate(outer);
         self.depth -= 1;
         word.push_str(self.text.get(from..self.at).unwrap_or_default());
@@ -311,7 +318,7 @@ impl<'a> LineParser<'a> {
                 it => inside.push(it),
             }
         }
-        self.read_inside(&inside, |line| line.list(false));
+        self.read_inside(&inside, |line| line.list(ListKind::Plain));
         word.push_str(&format!("$({inside})"));
     }
 

@@ -71,7 +71,6 @@ impl HashedProject {
 
 impl Workspace {
     /// Returns the digests by which another relay recognizes the project; none if it is too deep.
-    #[doc(hidden)]
     pub fn project_digests(&self, key: &[u8; 32]) -> Vec<u8> {
         let project = self.project.clone().unwrap_or_default();
         if project.steps.len() > DEPTH_MAX {
@@ -82,7 +81,6 @@ impl Workspace {
     }
 
     /// For a session whose project is known by its digests, if at all.
-    #[doc(hidden)]
     pub fn in_hashed_project(cwd: &str, key: [u8; 32], digests: Vec<u8>) -> Self {
         // The root's digest shows whether they were made with this key.
         if !digests.starts_with(&self::digests(&key, &FilePath::default())) {

@@ -30,7 +30,6 @@ pub struct Worktree {
 
 impl Workspace {
     /// Names the git branch that is checked out in the working directory; empty if it is not known.
-    #[must_use]
     pub fn on_branch(mut self, branch: &str) -> Self {
         let worktree = Worktree {
             branch: Some(branch.to_owned()),
@@ -41,8 +40,6 @@ impl Workspace {
     }
 
     /// Takes the worktrees that a hook reports, if any, in place of the one branch.
-    #[doc(hidden)]
-    #[must_use]
     pub fn with_worktrees(mut self, worktrees: &[Worktree]) -> Self {
         if !worktrees.is_empty() {
             let resolved = worktrees

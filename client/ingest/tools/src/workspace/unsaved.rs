@@ -28,8 +28,6 @@ pub(super) struct UnsavedFolders {
 
 impl Workspace {
     /// Takes what a hook reports of uncommitted files.
-    #[doc(hidden)]
-    #[must_use]
     pub fn with_unsaved(mut self, work: &UnsavedWork) -> Self {
         let resolve = |names: &[String]| names.iter().map(|name| self.resolve(name)).collect();
         self.unsaved = if work.folders.len() + work.unknown.len() <= FOLDERS_MAX {

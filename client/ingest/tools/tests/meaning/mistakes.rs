@@ -22,7 +22,7 @@ fn in_force(activated: &str, local: &str, apply_version: u32) -> MapSelection {
     }]);
     let choices = [
         MapChoice::named("log:shop").unwrap(),
-        MapChoice::of_file(Path::new("local.toml"), local).unwrap(),
+        MapChoice::from_file(Path::new("local.toml"), local).unwrap(),
     ];
     MapSelection::in_force(&choices, Some(&bundle.unwrap()), 9, apply_version).unwrap()
 }

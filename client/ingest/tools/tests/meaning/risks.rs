@@ -224,7 +224,7 @@ fn tools_are_judged_whatever_their_server_is_called() {
 
 #[test]
 fn guess_takes_no_target_and_no_distrust_away() {
-    let hints = ToolHints::of_definition(&json!({}));
+    let hints = ToolHints::from_definition(&json!({}));
     let call = Call {
         server: "work",
         tool: "write_file",

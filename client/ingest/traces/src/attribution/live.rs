@@ -53,7 +53,7 @@ impl TraceAttribution {
                         this.as_for_hooks(span, conversation, sub_agent.as_deref(), &mut opened)
                     }
                     conversation => {
-                        this.of_agent(span, conversation, agent.as_deref(), &mut opened)
+                        this.attribute_agent(span, conversation, agent.as_deref(), &mut opened)
                     }
                 }
             };
@@ -112,7 +112,7 @@ impl TraceAttribution {
         at
     }
 
-    fn of_agent(
+    fn attribute_agent(
         &mut self,
         span: &Span,
         conversation: Option<&str>,

@@ -22,7 +22,6 @@ const AGENT: u8 = 2;
 impl EmitMarker {
     /// Returns a key, which begins with the trace, and a value. A later mark of the same key
     /// counts.
-    #[must_use]
     pub fn to_bytes(&self) -> (Vec<u8>, Vec<u8>) {
         let signal = [u8::from(self.signal == Signal::Log)];
         let (kind, session) = match &self.untold {
@@ -37,7 +36,6 @@ impl EmitMarker {
     }
 
     /// Reads what [`Self::to_bytes`] wrote.
-    #[must_use]
     pub fn from_bytes(key: &[u8], value: &[u8]) -> Option<Self> {
         let (trace, rest) = key.split_first_chunk()?;
         let (span, signal) = rest.split_first_chunk()?;

@@ -20,9 +20,6 @@ const ONCE: RetryPolicy = RetryPolicy {
 impl HeldCheckpoints {
     /// Returns the policy after the planned changes that were followed with this file. Their proofs
     /// are verified again.
-    ///
-    /// # Errors
-    /// [`HeldError::File`] and [`HeldError::Form`].
     pub fn remembered(&self, policy: &Policy) -> Result<Policy, HeldError> {
         let proofs =
             self.read()?.ends.into_iter().map(|text| {
@@ -37,10 +34,7 @@ impl HeldCheckpoints {
     }
 
     /// Returns the signed notes that are held of all logs of the ledger that an origin belongs to.
-    ///
-    /// # Errors
-    /// [`HeldError::File`] and [`HeldError::Form`].
-    pub fn of_ledger(&self, origin: &str) -> Result<Vec<String>, HeldError> {
+    pub fn for_ledger(&self, origin: &str) -> Result<Vec<String>, HeldError> {
         let all = self.read()?.checkpoints.into_iter();
         Ok(all
             .filter(|(held, _)| logs::split(held).0 == logs::split(origin).0)
@@ -51,9 +45,6 @@ impl HeldCheckpoints {
     /// Returns the held checkpoints of ended logs that are not yet proven consistent with their
     /// ends. A comparison defers these while no server has the log; until then, it could have been
     /// rewritten unnoticed.
-    ///
-    /// # Errors
-    /// [`HeldError::File`] and [`HeldError::Form`].
     pub fn unproven(&self, policy: &Policy, origin: &str) -> Result<Vec<Checkpoint>, HeldError> {
         let policy = self.remembered(policy)?;
         let is_open = |held: &Checkpoint| {
@@ -62,7 +53,7 @@ impl HeldCheckpoints {
             })
         };
         let held: Result<Vec<_>, _> = self
-            .of_ledger(origin)?
+            .for_ledger(origin)?
             .iter()
             .map(|note| Checkpoint::parse_note(note.as_bytes()))
             .collect();
@@ -108,7 +99,7 @@ impl HeldCheckpoints {
             return Ok(());
         };
         let held = self
-            .of_ledger(origin.as_str())?
+            .for_ledger(origin.as_str())?
             .into_iter()
             .filter_map(|note| logs::note_size(note.as_bytes()))
             .map(logs::log_of);
@@ -133,7 +124,7 @@ impl HeldCheckpoints {
         shown: &VerifiedCheckpoint,
     ) -> Result<Option<TreeSize>, HeldError> {
         let mut continued = None;
-        for note in self.of_ledger(shown.origin.as_str())? {
+        for note in self.for_ledger(shown.origin.as_str())? {
             let undecided = |source| HeldError::Undecided {
                 path: self.path.clone(),
                 source,
@@ -155,12 +146,7 @@ impl HeldCheckpoints {
                 }
                 Some(ended) => {
                     let is_proven = self
-                        .lead_to_end(
-                            &client.of_log(ended.number()),
-                            policy,
-                            ended,
-                            (&held, &note),
-                        )
+                        .lead_to_end(&client.for_log(ended.number()), policy, ended, &held, &note)
                         .await?;
                     continued = continued.max(is_proven.then_some(held.size));
                 }
@@ -184,7 +170,8 @@ impl HeldCheckpoints {
         log: &Client,
         policy: &Policy,
         ended: &EndedLog,
-        (held, note): (&Checkpoint, &str),
+        held: &Checkpoint,
+        note: &str,
     ) -> Result<bool, HeldError> {
         if ended.proves(held) {
             return Ok(true);
@@ -198,7 +185,7 @@ impl HeldCheckpoints {
             verify_consistency(held.head(), last.head(), path).map_err(ConsistencyError::Tree)
         };
         let proven = if held.size < last.size {
-            match proven_by_any(&log, (held.size, last.size), |proof: ConsistencyProof| {
+            match proven_by_any(&log, held.size, last.size, |proof: ConsistencyProof| {
                 verify(&proof.path)
             })
             .await

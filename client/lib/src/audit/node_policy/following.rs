@@ -125,7 +125,7 @@ impl Client {
         let last = known.newest();
         let mut ended = Signers::new();
         for log in first..last {
-            let mut signers = self.of_log(log).prove_signers(log).await?;
+            let mut signers = self.for_log(log).prove_signers(log).await?;
             signers.registrations.extend(
                 known
                     .summaries()
@@ -135,7 +135,7 @@ impl Client {
             ended.insert(log, signers);
         }
 
-        let nodes = self.of_newest_log();
+        let nodes = self.for_newest_log();
         let kept = self.kept(first, last).await?;
 
         // One node could leave out a command, so all are queried and the longest list is tried

@@ -56,8 +56,8 @@ impl Client {
         read: &impl Fn(u64),
     ) -> Result<RegistryReplay, Unavailable> {
         let log = logs::log_of(newest.size.0);
-        let changes = self.of_log(log).list_changes(given, newest).await?;
-        let signers = self.of_log(log).prove_signers(log).await?;
+        let changes = self.for_log(log).list_changes(given, newest).await?;
+        let signers = self.for_log(log).prove_signers(log).await?;
         let of_signers = parse(&signers.checkpoint)?;
         self.require_prefix(newest, &of_signers).await?;
 

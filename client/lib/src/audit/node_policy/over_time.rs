@@ -36,10 +36,15 @@ pub struct PolicyOverTime {
     pub external_witnesses: Vec<String>,
 }
 
+/// Whether a checkpoint is already known to be authentic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Trust {
+    Trusted,
+    Unverified,
+}
+
 impl PolicyOverTime {
     /// A policy that follows from the present one alone, with all its witnesses.
-    #[doc(hidden)]
-    #[must_use]
     pub fn vouched_by_present(policy: Policy, vouched: TreeSize) -> Self {
         Self {
             policy,
@@ -55,9 +60,6 @@ impl Client {
     /// them. One that goes beyond what survived a loss is not trusted: the policy reports its
     /// entries as lost. Of a long log whose newest checkpoint `present` trusts, only the commands
     /// are read. Calls `read` with the number of entries as they arrive.
-    ///
-    /// # Errors
-    /// [`PolicyDerivationError`].
     pub async fn policy_over_time(
         &self,
         present: &Policy,
@@ -125,7 +127,7 @@ impl Client {
             }
 
             let log = ended.number();
-            let signers = match self.of_log(log).prove_signers(log).await {
+            let signers = match self.for_log(log).prove_signers(log).await {
                 Ok(signers) => signers.registrations,
                 Err(error) => {
                     tracing::debug!(%error, log, "cannot list the nodes of an ended log");
@@ -155,7 +157,7 @@ impl Client {
         };
         let mut kept = Vec::new();
         for log in first..=last {
-            kept.extend(self.of_log(log).send(&request).await?.former);
+            kept.extend(self.for_log(log).send(&request).await?.former);
             if let Some(end) = self.known_logs().end(log) {
                 let checkpoint = end
                     .loss()
@@ -293,7 +295,7 @@ impl PolicyInputs<'_> {
                     ended.add_lost(named.size);
                     policy = policy.with_ended(ended);
                 }
-                None => check_prefix(log, named, true)?,
+                None => check_prefix(log, named, Trust::Trusted)?,
             }
         }
 
@@ -314,8 +316,13 @@ impl PolicyInputs<'_> {
                 check_prefix(
                     log,
                     &checkpoint,
-                    is_same_ledger(&checkpoint, &newest)
-                        && self.present.verify_checkpoint(note).is_ok(),
+                    if is_same_ledger(&checkpoint, &newest)
+                        && self.present.verify_checkpoint(note).is_ok()
+                    {
+                        Trust::Trusted
+                    } else {
+                        Trust::Unverified
+                    },
                 )?;
             }
         }
@@ -535,7 +542,8 @@ fn is_same_ledger(one: &Checkpoint, other: &Checkpoint) -> bool {
 
 fn trusted_prefix(log: &RegistryReplay, policy: &Policy, note: &[u8]) -> Option<Checkpoint> {
     parse(note).ok().filter(|checkpoint| {
-        check_prefix(log, checkpoint, true).is_ok() && policy.verify_checkpoint(note).is_ok()
+        check_prefix(log, checkpoint, Trust::Trusted).is_ok()
+            && policy.verify_checkpoint(note).is_ok()
     })
 }
 
@@ -543,12 +551,12 @@ fn trusted_prefix(log: &RegistryReplay, policy: &Policy, note: &[u8]) -> Option<
 fn check_prefix(
     log: &RegistryReplay,
     checkpoint: &Checkpoint,
-    is_trusted: bool,
+    trust: Trust,
 ) -> Result<(), PolicyDerivationError> {
     let size = checkpoint.size;
     match log.roots.get(&size).copied().flatten() {
         Some(root) if root == checkpoint.root => Ok(()),
-        Some(_) if is_trusted => Err(PolicyDerivationError::Contradicted { size }),
+        Some(_) if trust == Trust::Trusted => Err(PolicyDerivationError::Contradicted { size }),
         Some(_) | None => Err(PolicyDerivationError::NoPrefix { size }),
     }
 }

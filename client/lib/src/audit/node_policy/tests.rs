@@ -136,13 +136,13 @@ fn note(entries: &[Vec<u8>], nodes: &[u8]) -> Vec<u8> {
         root: tree.root(),
     }
     .note_text();
-    let mut lines = vec![NoteSignature::of_log(
+    let mut lines = vec![NoteSignature::by_log(
         &log_key(),
         &key(1).sign(text.as_bytes()).to_bytes(),
     )];
     let cosigned = cosignature_signed_bytes(1, &text);
     lines.extend(nodes.iter().map(|id| {
-        NoteSignature::of_cosigner(&cosigner(*id), 1, &key(100 + id).sign(&cosigned).to_bytes())
+        NoteSignature::by_cosigner(&cosigner(*id), 1, &key(100 + id).sign(&cosigned).to_bytes())
     }));
     SignedNote::new(text, lines).unwrap().encode().into_bytes()
 }

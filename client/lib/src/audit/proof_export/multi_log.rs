@@ -15,17 +15,11 @@ use crate::connection::{
 
 impl Client {
     /// Fetches every entry of a session in all logs, unverified.
-    ///
-    /// # Errors
-    /// [`ExportError`].
     pub async fn session(&self, session: &SessionName) -> Result<SessionView, ExportError> {
         self.served_session(session, |_| false).await
     }
 
     /// Like [`Self::session`]. It begins after a log that nobody serves, if `skips` agrees.
-    ///
-    /// # Errors
-    /// [`ExportError`].
     pub async fn served_session(
         &self,
         session: &SessionName,
@@ -34,7 +28,7 @@ impl Client {
         let mut view = self.session_part(session).await?;
         let mut log = logs::log_of(view.size.0);
         while let Some(before) = log_before(&view.members, log) {
-            let earlier = match self.of_log(before).session_part(session).await {
+            let earlier = match self.for_log(before).session_part(session).await {
                 Err(ExportError::Call(error)) if is_unserved(&error) && skips(before) => break,
                 earlier => earlier?,
             };
@@ -47,9 +41,6 @@ impl Client {
 
     /// Fetches a `.session-evidence`: the whole session in all logs, as far as the newest
     /// checkpoint covers it.
-    ///
-    /// # Errors
-    /// [`ExportError`].
     pub async fn session_evidence(
         &self,
         session: &SessionName,
@@ -61,7 +52,7 @@ impl Client {
         {
             evidence
                 .earlier
-                .insert(0, self.of_log(before).evidence_part(session).await?);
+                .insert(0, self.for_log(before).evidence_part(session).await?);
             log = before;
         }
         evidence.loss_reports = self.loss_reports(&evidence.tenant_id).await?;
@@ -71,9 +62,6 @@ impl Client {
 
     /// Lists the first `limit` sessions of a tenant, summed up over all logs, or in the selected
     /// one. Nothing is proven. Also returns the size up to which the last of these logs is covered.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn sessions(
         &self,
         tenant: &str,
@@ -83,9 +71,6 @@ impl Client {
     }
 
     /// Like [`Self::sessions`]. It leaves out an ended log that nobody serves, if `skips` agrees.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn served_sessions(
         &self,
         tenant: &str,
@@ -97,7 +82,7 @@ impl Client {
             self.selected_log().unwrap_or(0),
         );
         loop {
-            let (sessions, covered) = match self.of_log(log).sessions_of_log(tenant, limit).await {
+            let (sessions, covered) = match self.for_log(log).sessions_of_log(tenant, limit).await {
                 Err(error)
                     if is_unserved(&error)
                         && self.selected_log().is_none()
@@ -160,7 +145,7 @@ impl Client {
         if request.log >= self.learn_logs().await?.newest() {
             return Err(ExportError::Missing("successor of that log"));
         }
-        let rows = self.of_log(request.log).send(request).await?.rows;
+        let rows = self.for_log(request.log).send(request).await?.rows;
         if rows.is_empty() {
             return Err(ExportError::Missing("row of that table"));
         }
@@ -183,7 +168,7 @@ impl Client {
         }
         let (mut newest, mut log) = (self.newest_log(), self.newest_log());
         loop {
-            let client = self.of_log(log);
+            let client = self.for_log(log);
             match client.send(request).await {
                 _ if self.newest_log() > newest => {
                     (newest, log) = (self.newest_log(), self.newest_log())

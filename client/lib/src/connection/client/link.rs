@@ -123,13 +123,11 @@ impl Link {
     }
 
     /// Returns the node's address.
-    #[must_use]
     pub fn endpoint(&self) -> &str {
         &self.endpoint
     }
 
     /// Returns the `Ingest` client, for collectors.
-    #[must_use]
     pub fn ingest_api(&self) -> IngestClient<LogChannel> {
         IngestClient::new(self.with_metadata())
             .max_decoding_message_size(RECEIVED_BYTES_MAX)
@@ -137,7 +135,6 @@ impl Link {
     }
 
     /// Returns the `Audit` client, for auditors.
-    #[must_use]
     pub fn audit_api(&self) -> AuditClient<LogChannel> {
         AuditClient::new(self.for_reading())
             .max_decoding_message_size(RECEIVED_BYTES_MAX)
@@ -145,7 +142,6 @@ impl Link {
     }
 
     /// Returns the `Control` client, for operators.
-    #[must_use]
     pub fn control_api(&self) -> ControlClient<LogChannel> {
         ControlClient::new(self.with_metadata())
             .max_decoding_message_size(RECEIVED_BYTES_MAX)
@@ -153,13 +149,11 @@ impl Link {
     }
 
     /// Returns the `Payloads` client.
-    #[must_use]
     pub fn payloads_api(&self) -> PayloadsClient<LogChannel> {
         PayloadsClient::new(self.with_metadata()).max_encoding_message_size(SENT_BYTES_MAX)
     }
 
     /// Returns the `Browse` client, for unverified queries. It reads the same log as `Audit`.
-    #[must_use]
     pub fn browse_api(&self) -> BrowseClient<LogChannel> {
         BrowseClient::new(self.intercepted(self.selection.log, self.known.of_policy))
             .max_decoding_message_size(RECEIVED_BYTES_MAX)
@@ -167,13 +161,11 @@ impl Link {
     }
 
     /// Returns the `Cluster` client.
-    #[must_use]
     pub fn cluster_api(&self) -> ClusterClient<LogChannel> {
         ClusterClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX)
     }
 
     /// Returns the `Logs` client.
-    #[must_use]
     pub fn logs_api(&self) -> LogsClient<LogChannel> {
         LogsClient::new(self.with_metadata())
             .max_decoding_message_size(RECEIVED_BYTES_MAX)

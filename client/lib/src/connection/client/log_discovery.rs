@@ -20,13 +20,11 @@ pub(super) const SURVEY_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 impl Client {
     /// Returns the cached list of logs, without making a request.
-    #[must_use]
     pub fn known_logs(&self) -> Arc<KnownLogs> {
         self.ledger.logs.get()
     }
 
     /// Returns the number of the newest log that the client knows.
-    #[must_use]
     pub fn newest_log(&self) -> u32 {
         self.known_logs().newest()
     }
@@ -37,11 +35,8 @@ impl Client {
 
     /// Fetches the list of logs from one node, and from all nodes if it differs from the cache.
     /// Sign for [`KnownLogs::newest_origin`] of the result.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn learn_logs(&self) -> Result<Arc<KnownLogs>, CallError> {
-        let answer = self.of_newest_log().call(list).await?;
+        let answer = self.for_newest_log().call(list).await?;
         if !self.ledger.logs.refresh(&answer) {
             self.survey(answer.logs.last().map(|log| log.origin.as_str()))
                 .await;
@@ -54,8 +49,7 @@ impl Client {
 
     /// Returns a client whose `Audit` calls read one log, even after it has ended. It tries the
     /// nodes, then the servers of that log.
-    #[must_use]
-    pub fn of_log(&self, log: u32) -> Self {
+    pub fn for_log(&self, log: u32) -> Self {
         self.selecting(&Selection {
             log: Some(log),
             ..self.link().selection.clone()
@@ -63,8 +57,7 @@ impl Client {
     }
 
     /// Returns a client that reads whichever log is the newest, as a new client does.
-    #[must_use]
-    pub fn of_newest_log(&self) -> Self {
+    pub fn for_newest_log(&self) -> Self {
         self.selecting(&Selection {
             log: None,
             ..self.link().selection.clone()
@@ -73,7 +66,6 @@ impl Client {
 
     /// Returns a client whose calls name a person, and are limited to that person's tenants. The
     /// certificate needs the role CONSOLE.
-    #[must_use]
     pub fn naming(&self, reader: &proofline_proto::v1::NamedReader) -> Self {
         let reader = Some(tonic::metadata::BinaryMetadataValue::from_bytes(
             &prost::Message::encode_to_vec(reader),
@@ -84,8 +76,7 @@ impl Client {
         })
     }
 
-    /// Returns the log that [`Self::of_log`] selected.
-    #[must_use]
+    /// Returns the log that [`Self::for_log`] selected.
     pub fn selected_log(&self) -> Option<u32> {
         self.link().selection.log
     }

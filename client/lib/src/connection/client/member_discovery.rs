@@ -39,7 +39,7 @@ impl Default for MemberChecks {
 }
 
 impl MemberChecks {
-    pub(super) fn note_answer(&self) {
+    pub(super) fn mark_answered(&self) {
         self.has_answer.store(true, Ordering::Relaxed);
     }
 

@@ -7,7 +7,6 @@ use tonic::{Response, Status, Streaming};
 use super::link::Link;
 
 /// The request of an idempotent RPC.
-#[doc(hidden)]
 pub trait RpcRequest: Clone + Send + Sync {
     /// The message or the stream that a node responds with.
     type Response;

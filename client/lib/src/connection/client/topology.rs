@@ -98,7 +98,7 @@ impl Topology {
             .collect();
 
         let file = KnownMembers::beside(profile);
-        let known = KnownMembers::of(profile);
+        let known = KnownMembers::from_profile(profile);
         let discovers = profile.discovers();
 
         let nodes = profile.endpoints.iter().map(|endpoint| (None, endpoint));
@@ -205,7 +205,7 @@ impl Topology {
             .filter(|now| now.origin == self.profile.origin && !self.known().is_of(now));
         self.update(edited.map_or_else(
             || self.known().with_spares(),
-            |profile| KnownMembers::of(&profile),
+            |profile| KnownMembers::from_profile(&profile),
         ));
     }
 

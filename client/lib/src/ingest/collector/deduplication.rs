@@ -40,9 +40,6 @@ struct DeduplicateField {
 impl Collector {
     /// Returns how far back the ledger recognizes event ids. Asks a node unless an append has done
     /// so.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn deduplication_scope(&mut self) -> Result<DeduplicationScope, CallError> {
         match self.deduplication {
             Some(scope) => Ok(scope),
@@ -52,7 +49,6 @@ impl Collector {
 
     /// Returns whether events have asked for deduplication, and were appended without it because
     /// the ledger needs the upgrade.
-    #[must_use]
     pub fn lacks_deduplication(&self) -> bool {
         self.deduplication == Some(DeduplicationScope::NeedsUpgrade)
     }
@@ -60,9 +56,6 @@ impl Collector {
     /// Looks up the ids of filtered events that have `deduplicate`, so that [`Self::knows`]
     /// includes the sources of those that the log has. An append does this by itself: call it to
     /// skip work for an event that will not be sent.
-    ///
-    /// # Errors
-    /// [`AppendError`].
     pub async fn look_up(&mut self, mut events: Vec<SourceEvent>) -> Result<(), AppendError> {
         self.drop_recorded(&mut events).await.map(drop)
     }

@@ -40,7 +40,7 @@ impl Collector {
     /// be in flight through another node, so its position is not reused, and the next call starts a
     /// new epoch.
     pub(super) fn handle_send_error(&mut self, error: CallError) -> AppendError {
-        if self.note_payload_refusal(&error) {
+        if self.drop_refused_payloads(&error) {
             self.chain = ChainState::Unopened;
             return error.into();
         }
@@ -121,13 +121,13 @@ impl Collector {
         self.journal.acknowledged(submission, receipt.clone())?;
 
         match &purpose {
-            Some(Purpose::Resolve(intent)) => self.rejected_outcomes.note(&[*intent], &receipt),
-            Some(Purpose::Shared(intents)) => self.rejected_outcomes.note(intents, &receipt),
+            Some(Purpose::Resolve(intent)) => self.rejected_outcomes.record(&[*intent], &receipt),
+            Some(Purpose::Shared(intents)) => self.rejected_outcomes.record(intents, &receipt),
             _ => (),
         }
         if purpose == Some(Purpose::Record) {
             if let Some(last) = &mut self.last_acknowledged {
-                *last = SingleAppend::of(batch, &receipt);
+                *last = SingleAppend::new(batch, &receipt);
             }
             self.unreported.push((submission, receipt.clone()));
         }

@@ -28,7 +28,7 @@ pub(super) struct DraftBatch {
 }
 
 impl DraftBatch {
-    pub(super) fn of(event: SourceEvent) -> Self {
+    pub(super) fn from_event(event: SourceEvent) -> Self {
         let mut draft = Self::default();
         draft.push(event);
         draft
@@ -38,7 +38,7 @@ impl DraftBatch {
     pub(super) fn alone(event: &v1::Event, purpose: Purpose) -> Self {
         Self {
             purpose,
-            ..Self::of(SourceEvent {
+            ..Self::from_event(SourceEvent {
                 event: event.encode_to_vec().into(),
                 source: None,
             })
@@ -70,13 +70,13 @@ impl DraftBatch {
 
     /// Creates a batch of the outcomes of earlier intents, followed by new intents with their
     /// callers.
-    pub(super) fn of_calls(
+    pub(super) fn from_calls(
         outcomes: Vec<(Submission, v1::Event)>,
         intents: &[(v1::Event, &str)],
     ) -> Self {
         let (resolved, outcomes): (Vec<_>, Vec<_>) = outcomes.into_iter().unzip();
         let mut draft = Self {
-            purpose: Purpose::of_calls(resolved, intents.len()),
+            purpose: Purpose::for_calls(resolved, intents.len()),
             ..Self::default()
         };
 

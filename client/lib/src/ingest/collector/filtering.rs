@@ -16,7 +16,6 @@ use crate::{
 impl Collector {
     /// Replaces the privacy filter. The default has the built-in patterns, and the keys of the
     /// client's profile.
-    #[must_use]
     pub fn with_privacy(self, privacy: Privacy) -> Self {
         Self {
             privacy: Some(privacy),
@@ -27,7 +26,6 @@ impl Collector {
     /// Signs events exactly as they are given. The leader rejects those with a password or an e-mail
     /// address; if its check is off, they stay in the log for ever. The digest of a proposal's
     /// arguments is their plain SHA-256, from which short secrets can be guessed.
-    #[must_use]
     pub fn without_privacy_filter(self) -> Self {
         Self {
             privacy: None,
@@ -36,7 +34,6 @@ impl Collector {
     }
 
     /// Signs events as they are given, which the caller has passed through this filter.
-    #[must_use]
     pub fn filtered_by_caller(self, privacy: Privacy) -> Self {
         Self {
             privacy: None,
@@ -47,7 +44,6 @@ impl Collector {
 
     /// Uploads the content of this collector's events through a queue, and stores the arguments of
     /// every proposal in it.
-    #[must_use]
     pub fn with_content(self, content: ContentQueue) -> Self {
         Self {
             content: Some(content),
@@ -150,7 +146,7 @@ impl Collector {
 
     /// Returns whether a batch was refused only for its payloads, and will be accepted once they
     /// are marked as dropped.
-    pub(super) fn note_payload_refusal(&self, error: &CallError) -> bool {
+    pub(super) fn drop_refused_payloads(&self, error: &CallError) -> bool {
         let is_over_quota = |reason| matches!(reason, Reason::QuotaExceeded | Reason::BeyondQuota);
         // Released nodes name the quota only in the message.
         let is_for_payloads = error.refusal().is_some_and(|refusal| {
@@ -159,7 +155,7 @@ impl Collector {
 
         match &self.content {
             Some(content) if is_for_payloads => {
-                content.note_quota_exceeded();
+                content.mark_quota_exceeded();
                 true
             }
             _ => false,

@@ -21,7 +21,6 @@ use crate::{
 
 /// Returns whether an outcome adds nothing to the one logged for the same intent. Only a caller's
 /// own report after UNKNOWN or CANCELLED adds something.
-#[must_use]
 pub fn is_outcome_redundant(status: OutcomeStatus, logged: OutcomeStatus) -> bool {
     is_placeholder(status) || !is_placeholder(logged)
 }

@@ -14,9 +14,6 @@ impl Collector {
     /// Moves a lane beyond a log that is known to have ended in a loss, and reports its lost
     /// events. Appending does this automatically; call it for a lane that is idle, after
     /// [`crate::Client::learn_logs`].
-    ///
-    /// # Errors
-    /// [`AppendError`].
     pub async fn report_losses(&mut self) -> Result<(), AppendError> {
         if !self.may_have_unreported_loss() {
             return Ok(());

@@ -48,9 +48,6 @@ impl Collector {
     /// Checks whether the journal's log has ended, and migrates to the newest log if so. Appending
     /// does this automatically. Call it before [`Self::knows`], so that the sources of lost batches
     /// are forgotten first.
-    ///
-    /// # Errors
-    /// [`AppendError`].
     pub async fn follow(&mut self) -> Result<AppendReport, AppendError> {
         if self.epoch() == Epoch(0) {
             return Ok(AppendReport::default());
@@ -67,7 +64,6 @@ impl Collector {
 
     /// Counts the sources that this process has forgotten because the ledger lost their events.
     /// Reading them again restores the events.
-    #[must_use]
     pub fn lost_sources(&self) -> usize {
         self.lost_sources
     }

@@ -52,7 +52,6 @@ impl Collector {
     /// [`AppendError::TakenOver`], also from [`Self::recover`]. It then sends nothing, and where it
     /// can tell beforehand it leaves the other process's epoch open. A journal that has never
     /// opened its lane is exempt.
-    #[must_use]
     pub fn exclusive(self) -> Self {
         Self {
             ownership: Ownership::Exclusive,
@@ -70,9 +69,6 @@ impl Collector {
 
     /// Appends a closing batch, so that every copy of the journal is behind its lane from now on.
     /// The next append opens the lane again.
-    ///
-    /// # Errors
-    /// [`AppendError`].
     pub async fn claim_lane(&mut self) -> Result<(), AppendError> {
         self.flush_all().await?;
         self.ready().await?;
@@ -82,15 +78,11 @@ impl Collector {
 
     /// Returns whether the ledger has batches of this lane that are newer than the journal's. If
     /// so, the journal is new or a stale copy, and cannot deduplicate their sources.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn is_behind_its_lane(&self) -> Result<bool, CallError> {
         Ok(self.newest_known() < self.client.newest_batch(self.signer.name()).await?)
     }
 
     /// Returns the events that the journal has not yet delivered.
-    #[must_use]
     pub fn backlog(&self) -> JournalBacklog {
         let state = self.journal.state();
         let log = self.log();

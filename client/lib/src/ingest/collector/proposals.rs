@@ -146,7 +146,7 @@ impl Collector {
         let mut outcome_deadlines = Vec::new();
         let mut permitted = Vec::new();
         for ((offset, event_receipt), ((event, _), proposal)) in intent_receipts.zip(proposed) {
-            let submission = batch.of_event(offset);
+            let submission = batch.for_event(offset);
             let index = receipt.first_index + offset as u64;
             let verdict = event_receipt.verdict();
 
@@ -172,7 +172,7 @@ impl Collector {
                 event_id: event.event_id,
                 receipt: event_receipt.clone(),
             };
-            verdicts.push(ProposalResult::of(decided, |decided| AllowedAction {
+            verdicts.push(ProposalResult::new(decided, |decided| AllowedAction {
                 submission,
                 payloads: Vec::new(),
                 decided,
@@ -202,7 +202,7 @@ impl Collector {
             match self.request_verdicts_once(outcomes, intents, until).await {
                 // The next attempt marks the payloads as dropped, and so is within the quota.
                 Err(AppendError::Call(error))
-                    if may_drop_content && self.note_payload_refusal(&error) =>
+                    if may_drop_content && self.drop_refused_payloads(&error) =>
                 {
                     may_drop_content = false
                 }
@@ -219,7 +219,7 @@ impl Collector {
         intents: &[(v1::Event, &str)],
         until: Instant,
     ) -> Result<(Submission, v1::AppendResponse), AppendError> {
-        let draft = DraftBatch::of_calls(self.outcome_events(outcomes)?, intents);
+        let draft = DraftBatch::from_calls(self.outcome_events(outcomes)?, intents);
         let has_only_copy = draft.events.len() > intents.len() && !self.are_stored(outcomes);
         let is_shared = draft.events.len() > 1;
 
@@ -334,7 +334,6 @@ impl Collector {
     /// Names intents that have run, by their event ids, because the caller has
     /// [stored their outcomes](crate::Permit::with_stored_outcome). A proposer then resumes them even
     /// if a power cut has taken their verdicts from the journal.
-    #[must_use]
     pub fn with_stored_outcomes(mut self, intent_ids: &HashSet<Vec<u8>>) -> Self {
         let have_run: Vec<_> = self
             .unanswered_intents()
@@ -356,7 +355,7 @@ impl Collector {
                 .zip(intents)
                 .filter_map(move |(offset, intent)| {
                     Some((
-                        batch.of_event(offset),
+                        batch.for_event(offset),
                         v1::Event::decode(intent.clone()).ok()?,
                     ))
                 })
@@ -398,7 +397,7 @@ impl Collector {
 
         let events = self.outcome_events(outcomes)?;
         if !events.is_empty() {
-            let mut draft = DraftBatch::of_calls(events, &[]);
+            let mut draft = DraftBatch::from_calls(events, &[]);
             draft.is_stored = self.are_stored(outcomes);
             self.sign(draft).await?;
         }
@@ -490,7 +489,7 @@ impl Collector {
         };
 
         let event = outcome_event(self.allowed_intent(submission)?, outcome, Vec::new());
-        Some(DraftBatch::of_calls(vec![(submission, event)], &[]))
+        Some(DraftBatch::from_calls(vec![(submission, event)], &[]))
     }
 
     fn first_abandoned(&self) -> Option<(Submission, v1::OutcomeStatus)> {

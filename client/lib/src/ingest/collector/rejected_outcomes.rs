@@ -32,7 +32,7 @@ impl RejectedOutcomes {
     }
 
     /// Reads the receipt of a batch that begins with the outcomes of these intents.
-    pub(super) fn note(&self, intents: &[Submission], receipt: &v1::AppendResponse) {
+    pub(super) fn record(&self, intents: &[Submission], receipt: &v1::AppendResponse) {
         let entries = receipt.events.iter().zip(receipt.first_index..);
 
         for (intent, (event, index)) in intents.iter().zip(entries) {
@@ -98,7 +98,7 @@ mod tests {
             events: vec![event; intents.len()],
             ..Default::default()
         };
-        rejected.note(&intents, &receipt);
+        rejected.record(&intents, &receipt);
 
         assert!(watches.into_iter().all(|watch| watch.check().is_err()));
         assert!(rejected.rows().is_empty());

@@ -24,7 +24,7 @@ pub(crate) struct SingleAppend {
 
 impl SingleAppend {
     /// Takes the event of a batch of one.
-    pub(super) fn of(batch: &v1::Batch, receipt: &v1::AppendResponse) -> Self {
+    pub(super) fn new(batch: &v1::Batch, receipt: &v1::AppendResponse) -> Self {
         Self {
             signed: batch.events.first().cloned().unwrap_or_default(),
             position: v1::BatchPosition {

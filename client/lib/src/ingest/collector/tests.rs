@@ -78,7 +78,7 @@ impl World {
 fn events(names: &[&str]) -> Vec<SourceEvent> {
     let event = |name: &&str| SourceEvent {
         event: Bytes::copy_from_slice(name.as_bytes()),
-        source: Some(SourceKey::of("test", &[name.as_bytes()])),
+        source: Some(SourceKey::new("test", &[name.as_bytes()])),
     };
     names.iter().map(event).collect()
 }

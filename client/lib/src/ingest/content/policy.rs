@@ -51,7 +51,6 @@ pub struct Content {
 
 impl Content {
     /// Commits to bytes as they are, without redaction or limit.
-    #[must_use]
     pub fn verbatim(name: &str, media_type: &str, salt: [u8; 32], bytes: Vec<u8>) -> Self {
         Self {
             commitment: commit_to(name, media_type, &salt, &bytes),
@@ -61,26 +60,22 @@ impl Content {
     }
 
     /// Returns the commitment.
-    #[must_use]
     pub fn commitment(&self) -> &v1::Commitment {
         &self.commitment
     }
 
     /// Names the people whose data it shows, so that erasing any of them erases it.
-    #[must_use]
     pub fn owned_by<'a>(mut self, owners: impl IntoIterator<Item = &'a str>) -> Self {
         self.commitment.key_ref = content::owners_ref(owners);
         self
     }
 
     /// Returns the salt of the commitment.
-    #[must_use]
     pub fn salt(&self) -> &[u8; 32] {
         &self.salt
     }
 
     /// Returns what is stored.
-    #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
@@ -101,7 +96,6 @@ pub struct ContentPolicy(Privacy);
 
 impl ContentPolicy {
     /// Creates a policy.
-    #[must_use]
     pub fn new(privacy: Privacy) -> Self {
         Self(privacy)
     }
@@ -112,9 +106,6 @@ impl ContentPolicy {
     /// The salt derives from the tenant's digest key, the session and the exact text. So an
     /// approval covers no other call, collectors that share the key agree on the digest, and nobody
     /// without the key can test a guess at the arguments.
-    ///
-    /// # Errors
-    /// [`ContentError::Key`].
     pub fn bind_arguments(
         &self,
         intent: &mut v1::Event,
@@ -126,9 +117,6 @@ impl ContentPolicy {
     /// Like [`Self::bind_arguments`], for values that their text does not identify. `values_digest`
     /// identifies them. It enters only the salt, so an approval binds it, and nobody can test a
     /// guess against it.
-    ///
-    /// # Errors
-    /// [`ContentError::Key`].
     pub fn bind_arguments_with(
         &self,
         intent: &mut v1::Event,
@@ -158,18 +146,12 @@ impl ContentPolicy {
     }
 
     /// Prepares a prompt, for an `intent_declared` event.
-    ///
-    /// # Errors
-    /// [`ContentError::NoRandomness`].
     pub fn prompt(&self, text: &str) -> Result<Content, ContentError> {
         self.payload(PROMPT, TEXT, text.as_bytes())
     }
 
     /// Prepares the first [`RESULT_BYTES_MAX`] bytes of a result, for an `action_outcome` event. A
     /// string is stored as plain text.
-    ///
-    /// # Errors
-    /// [`ContentError::NoRandomness`].
     pub fn result(&self, result: &Value) -> Result<Content, ContentError> {
         let strict = self.0.redactor().strict();
         let mut budget = RESULT_BYTES_MAX + LOOKAHEAD_BYTES;
@@ -194,9 +176,6 @@ impl ContentPolicy {
     }
 
     /// Prepares any other payload. Bytes that are not UTF-8 are cut, but cannot be redacted.
-    ///
-    /// # Errors
-    /// [`ContentError::NoRandomness`].
     pub fn payload(
         &self,
         name: &str,
@@ -209,9 +188,6 @@ impl ContentPolicy {
 
     /// Digests texts with a tenant's digest key, for ids that derive from content. The first text
     /// should name the purpose.
-    ///
-    /// # Errors
-    /// [`ContentError::Key`].
     pub fn keyed_digest(&self, tenant: &str, texts: &[&str]) -> Result<[u8; 32], ContentError> {
         let mut hasher = blake3::Hasher::new_keyed(&self.0.digest_key(tenant)?);
         for text in texts {
@@ -224,7 +200,6 @@ impl ContentPolicy {
 }
 
 /// Returns the owners that a tool map has named in an event's resources.
-#[must_use]
 pub fn owner_tags(event: &v1::Event) -> BTreeSet<String> {
     let resources: Vec<_> = match &event.body {
         Some(Body::ActionIntent(intent)) => intent.resources.iter().collect(),
@@ -253,7 +228,7 @@ pub(crate) fn name_owners(event: &mut v1::Event, mut owners: BTreeSet<String>) {
     let kinds: Vec<_> = event
         .payloads
         .iter()
-        .map(|commitment| ContentKind::of(event, commitment))
+        .map(|commitment| ContentKind::from_event(event, commitment))
         .collect();
 
     for (commitment, kind) in event.payloads.iter_mut().zip(kinds) {

@@ -234,7 +234,7 @@ impl ContentQueue {
         else {
             return event.payloads.push(self.push(caller, content));
         };
-        let queued = match DroppedPayload::of(known) {
+        let queued = match DroppedPayload::from_commitment(known) {
             Some(dropped) => Err(self.shared.state().count_dropped(dropped.reason)),
             None => self.enqueue(caller, content, None),
         };
@@ -245,7 +245,6 @@ impl ContentQueue {
 
     /// Queues content that was accepted earlier, whether or not there is room. Its event has the
     /// commitment already.
-    #[doc(hidden)]
     pub fn restore(&self, caller: &str, content: Content) {
         let payload = QueuedPayload::new(
             caller.to_owned(),
@@ -285,7 +284,6 @@ impl ContentQueue {
     }
 
     /// Returns what the queue holds, and its counters.
-    #[must_use]
     pub fn stats(&self) -> ContentStats {
         ContentStats {
             damaged: self.shared.store.damaged_records(),
@@ -294,7 +292,6 @@ impl ContentQueue {
     }
 
     /// Returns the current end of the queue.
-    #[must_use]
     pub fn mark(&self) -> QueueMark {
         self.shared.mark()
     }
@@ -307,12 +304,11 @@ impl ContentQueue {
 
     /// Takes the collector's payload quota and its use from a node's response. The queue also asks
     /// by itself, while content arrives.
-    pub fn note_quota(&self, head: &v1::GetCollectorHeadResponse) {
-        self.shared.state().note_quota(head);
+    pub fn set_quota(&self, head: &v1::GetCollectorHeadResponse) {
+        self.shared.state().set_quota(head);
     }
 
     /// Schedules the uploads of events that are in the log, given their receipt.
-    #[doc(hidden)]
     pub fn claim(&self, events: &[Bytes], receipt: &v1::AppendResponse) {
         if !self.shared.state().has_unclaimed() {
             return;
@@ -338,7 +334,7 @@ impl ContentQueue {
                 let Some(id) = state.take_unclaimed(&commitment.digest) else {
                     continue;
                 };
-                if result.rejection != 0 || DroppedPayload::of(&commitment).is_some() {
+                if result.rejection != 0 || DroppedPayload::from_commitment(&commitment).is_some() {
                     self.shared.remove(&mut state, id);
                 } else {
                     self.shared.store.tag(id, index);
@@ -392,9 +388,10 @@ impl ContentQueue {
             {
                 DroppedPayload::mark(commitment, DropReason::QuotaExceeded);
             }
-            if let (None, Some(dropped)) =
-                (DroppedPayload::of(before), DroppedPayload::of(commitment))
-            {
+            if let (None, Some(dropped)) = (
+                DroppedPayload::from_commitment(before),
+                DroppedPayload::from_commitment(commitment),
+            ) {
                 state.count_dropped(dropped.reason);
             }
         }
@@ -406,7 +403,7 @@ impl ContentQueue {
     }
 
     /// Commits to no more content in this hour: the ledger has refused a batch for its payloads.
-    pub(crate) fn note_quota_exceeded(&self) {
+    pub(crate) fn mark_quota_exceeded(&self) {
         self.shared.state().exhaust_quota();
     }
 

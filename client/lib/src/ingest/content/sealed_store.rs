@@ -64,7 +64,6 @@ impl SealingKey {
     }
 
     /// Decrypts a message; `None` if it is damaged, or this is not its key.
-    #[must_use]
     pub fn open(&self, mut message: Vec<u8>) -> Option<Vec<u8>> {
         let length = self
             .cipher()?
@@ -76,13 +75,11 @@ impl SealingKey {
     }
 
     /// Reads a key; `None` unless it has 32 bytes.
-    #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         Some(Self(Zeroizing::new(bytes.try_into().ok()?)))
     }
 
     /// Returns the key's bytes.
-    #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_slice()
     }
@@ -202,19 +199,16 @@ impl SealedStore {
     }
 
     /// Returns the size of the records that are still in memory.
-    #[must_use]
     pub fn unwritten_bytes(&self) -> u64 {
         self.status.unwritten_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns how many damaged records were found since the store was opened, or on opening it.
-    #[must_use]
     pub fn damaged_records(&self) -> u64 {
         self.status.damaged.load(Ordering::Relaxed)
     }
 
     /// Returns how much more the disk takes: nothing while writes fail.
-    #[must_use]
     pub fn free_bytes(&self) -> u64 {
         let is_failing = self.status.is_failing.load(Ordering::Relaxed);
         if is_failing {

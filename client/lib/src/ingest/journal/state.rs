@@ -199,7 +199,7 @@ impl JournalState {
         let (recorded, intents) = pending.split();
         let mut deadlines = record.told_until_unix_s.into_iter();
         for (offset, event) in (recorded.len()..).zip(intents) {
-            let submission = Submission(record.submission).of_event(offset);
+            let submission = Submission(record.submission).for_event(offset);
             let told_until_unix_s = deadlines.next().unwrap_or(0);
             let is_allowed = receipt
                 .events
@@ -287,8 +287,8 @@ impl JournalState {
             Purpose::Shared(resolved) if batch.events.len() < resolved.len().max(1) => {
                 return Err("a shared batch lacks events");
             }
-            Purpose::Shared(_) => submission.of_event(batch.events.len()),
-            _ => submission.of_event(1),
+            Purpose::Shared(_) => submission.for_event(batch.events.len()),
+            _ => submission.for_event(1),
         };
         match self.waiting.get(&submission) {
             Some(waiting) if waiting.status == BatchStatus::Signed => {
@@ -355,7 +355,7 @@ impl JournalState {
                     status: orphan.status,
                     boot: Vec::new(),
                 };
-                self.waiting.insert(submission.of_event(offset), alone);
+                self.waiting.insert(submission.for_event(offset), alone);
             }
         } else if !orphan.split().0.is_empty() {
             self.waiting.insert(submission, orphan);
@@ -399,7 +399,7 @@ impl JournalState {
         let mut steps: Vec<Step> = self
             .founded
             .iter()
-            .map(|lane| Step::Founded(HeaderRecord::of(lane)))
+            .map(|lane| Step::Founded(HeaderRecord::from_lane(lane)))
             .collect();
 
         // A migration resets the epoch, so it must come before the epoch's record.

@@ -11,7 +11,7 @@ use crate::ingest::{lane::LaneName, source::SourceKey};
 pub(crate) struct Submission(pub(crate) u64);
 
 impl Submission {
-    pub(crate) fn of_event(self, offset: usize) -> Self {
+    pub(crate) fn for_event(self, offset: usize) -> Self {
         Self(self.0.saturating_add(offset as u64))
     }
 }
@@ -37,7 +37,7 @@ pub(crate) enum Purpose {
 
 impl Purpose {
     /// Returns the purpose of a batch that has the outcomes of some intents, and then new intents.
-    pub(crate) fn of_calls(resolved: Vec<Submission>, intents: usize) -> Self {
+    pub(crate) fn for_calls(resolved: Vec<Submission>, intents: usize) -> Self {
         match (resolved.as_slice(), intents) {
             ([], 1) => Self::Propose,
             ([intent], 0) => Self::Resolve(*intent),
@@ -322,7 +322,7 @@ impl BatchRecord {
 }
 
 impl HeaderRecord {
-    pub(crate) fn of(lane: &LaneName) -> Self {
+    pub(crate) fn from_lane(lane: &LaneName) -> Self {
         Self {
             origin: lane.origin.clone(),
             collector_id: lane.collector_id.clone(),

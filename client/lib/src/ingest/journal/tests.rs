@@ -20,7 +20,7 @@ fn lane() -> LaneName {
 }
 
 fn source(name: &str) -> SourceKey {
-    SourceKey::of("test", &[name.as_bytes()])
+    SourceKey::new("test", &[name.as_bytes()])
 }
 
 fn batch(sequence: u64, event: &'static str) -> v1::Batch {

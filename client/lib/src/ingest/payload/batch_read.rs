@@ -76,9 +76,6 @@ impl Client {
     ///
     /// The entries may be of several sessions: for a sub-agent, add the entry of the parent session
     /// that holds the prompt.
-    ///
-    /// # Errors
-    /// [`PayloadError`].
     pub async fn read_content<'e>(
         &self,
         entries: impl IntoIterator<Item = &'e LogEntry>,
@@ -91,7 +88,7 @@ impl Client {
             let Some(event) = &entry.event else { continue };
             for (position, commitment) in event.payloads.iter().enumerate() {
                 if let Some(kind) =
-                    ContentKind::of(event, commitment).filter(|kind| kinds.contains(kind))
+                    ContentKind::from_event(event, commitment).filter(|kind| kinds.contains(kind))
                 {
                     by_tenant
                         .entry(&event.tenant_id)
@@ -125,7 +122,6 @@ impl Client {
 
     /// Prepares to read any payloads of one tenant, given by the commitments in verified entries.
     /// They come in the order of their entries.
-    #[must_use]
     pub fn read_payloads(
         &self,
         tenant_id: &str,
@@ -148,9 +144,6 @@ impl Client {
 
 impl PayloadReader {
     /// Returns the next payload with its entry and commitment; `None` after the last.
-    ///
-    /// # Errors
-    /// [`PayloadError`].
     pub async fn next(
         &mut self,
     ) -> Result<Option<(EntryIndex, v1::Commitment, PayloadState)>, PayloadError> {
@@ -179,7 +172,7 @@ impl PayloadReader {
             Some(refusal) => match (refusal.reason, refusal.number("entry")) {
                 (Reason::PayloadErased, Some(by)) => PayloadState::Erased { by: EntryIndex(by) },
                 (Reason::PayloadExpired, _) => PayloadState::Expired,
-                (Reason::PayloadNotUploaded, _) => DroppedPayload::of(&commitment)
+                (Reason::PayloadNotUploaded, _) => DroppedPayload::from_commitment(&commitment)
                     .map_or(PayloadState::NeverUploaded, PayloadState::Dropped),
                 _ => PayloadState::Unavailable(refusal),
             },

@@ -63,7 +63,7 @@ impl Client {
                 ));
                 results.push(Err(CallError::Refused(Refusal {
                     reason: Reason::TooLarge,
-                    ..Refusal::of(&status)
+                    ..Refusal::from_status(&status)
                 })));
                 uploads.remove(0);
                 continue;

@@ -255,7 +255,7 @@ impl Lane {
                 Ok((Some(verdicts), has_backlog)) => {
                     lock(&self.dispatcher)
                         .queue
-                        .note_round_trip(began.elapsed());
+                        .record_round_trip(began.elapsed());
                     self.waiting_outcomes
                         .fetch_sub(outcome_count, Ordering::SeqCst);
                     if has_backlog {

@@ -165,7 +165,7 @@ impl<V> WorkQueue<V> {
         Ok(is_idle)
     }
 
-    pub(super) fn note_round_trip(&mut self, took: Duration) {
+    pub(super) fn record_round_trip(&mut self, took: Duration) {
         self.round_trip = (self.round_trip * 3 + took.min(STALLED_AFTER_MAX)) / 4;
     }
 
@@ -366,7 +366,7 @@ mod tests {
     async fn slow_ledger_does_not_spread_the_batches() {
         let mut queue = queue(5);
         let _caller = ask(&mut queue, 3_000, 1);
-        (0..8).for_each(|_| queue.note_round_trip(Duration::from_millis(200)));
+        (0..8).for_each(|_| queue.record_round_trip(Duration::from_millis(200)));
         assert_eq!(
             [queue.lane_to_start(), queue.lane_to_start()],
             [Some(0), Some(1)]

@@ -99,7 +99,7 @@ impl OutcomeRecorder {
             Some(action) if record.intent.request.is_none() && record.via() == VIA_HOOK => {
                 let calls = self
                     .logged
-                    .of_hook(key, record.session(), action.clone(), deadline)
+                    .for_hook(key, record.session(), action.clone(), deadline)
                     .await;
                 calls.map(|calls| {
                     calls

@@ -39,7 +39,8 @@ impl OutcomeRecorder {
     pub(in crate::authorization) async fn report_queued(
         &self,
         key: &str,
-        (logged, call): (Option<&v1::LoggedCall>, Option<&ToolCall>),
+        logged: Option<&v1::LoggedCall>,
+        call: Option<&ToolCall>,
         mut report: OutcomeReport,
         wait: bool,
     ) -> Result<Durability, ApiError> {
@@ -88,7 +89,7 @@ impl OutcomeRecorder {
                 ((is_own && !record.is_held) || record.answer.go).then(|| record.write(key)),
             );
             self.storage.store.write(writes).await?;
-            self.queue.note_queued(&[event]);
+            self.queue.mark_queued(&[event]);
         }
 
         let delivery = async {
@@ -158,7 +159,7 @@ impl OutcomeRecorder {
             .await?;
         writes.insert(0, once(&intent, name, Vec::new()));
         self.storage.store.write(writes).await?;
-        self.queue.note_queued(&[intent, outcome]);
+        self.queue.mark_queued(&[intent, outcome]);
         Ok(())
     }
 

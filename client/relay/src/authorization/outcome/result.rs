@@ -45,7 +45,7 @@ impl OutcomeRecorder {
         let (_, caller, _) = request_of(&record.intent);
         let mut update = self.sessions.update(caller);
         let mut outcome = self
-            .read_result(&mut update, (record, call), report, result.as_ref())
+            .read_result(&mut update, record, call, report, result.as_ref())
             .await?;
         // A call that was given up has shown the session nothing.
         if record.answer.go || report.status != ReportedStatus::Cancelled || result.is_some() {
@@ -76,7 +76,7 @@ impl OutcomeRecorder {
         let result = report.take_result();
         let mut update = self.sessions.update(request_of(&record.intent).1);
 
-        self.read_result(&mut update, (record, call), report, result.as_ref())
+        self.read_result(&mut update, record, call, report, result.as_ref())
             .await?;
         update.commit().await
     }
@@ -86,7 +86,8 @@ impl OutcomeRecorder {
     async fn read_result(
         &self,
         update: &mut ContextUpdate<'_>,
-        (record, call): (&CallRecord, Option<&ToolCall>),
+        record: &CallRecord,
+        call: Option<&ToolCall>,
         report: &OutcomeReport,
         result: Option<&ToolResult>,
     ) -> Result<v1::ActionOutcome, Fault> {

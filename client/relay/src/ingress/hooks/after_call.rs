@@ -38,20 +38,20 @@ pub(super) async fn report(
 
     let is_start = background::is_start(agent, &call);
     let mut outcome = if is_start {
-        OutcomeReport::of_status(ReportedStatus::Unknown, STILL_RUNNING.to_owned())
+        OutcomeReport::from_status(ReportedStatus::Unknown, STILL_RUNNING.to_owned())
     } else {
         let error_type = agent
             .exit_code(&call)
             .map_or_else(String::new, |code| format!("{EXIT_CODE}{code}"));
         OutcomeReport {
             duration_ms: milliseconds(&call.duration_ms).unwrap_or(NOT_REPORTED),
-            ..OutcomeReport::of_status(agent.status(&call), error_type)
+            ..OutcomeReport::from_status(agent.status(&call), error_type)
         }
     };
     outcome.result = [call.tool_response.take(), call.error.take()]
         .into_iter()
         .find(|value| !value.is_null());
-    outcome.note_cuts(body, "tool_response");
+    outcome.record_cuts(body, "tool_response");
 
     let ids = CallIds::new(agent, &call);
     let prefix = id_prefix(agent, &ids.action, tenant)?;

@@ -90,7 +90,7 @@ pub(super) async fn follow_task(
         return Ok(());
     };
 
-    let outcome = OutcomeReport::of_status(ReportedStatus::Cancelled, String::new());
+    let outcome = OutcomeReport::from_status(ReportedStatus::Cancelled, String::new());
     report_end(input, call_id, outcome, caller, tenant).await
 }
 
@@ -155,7 +155,7 @@ fn read_notification(prompt: &str) -> Option<(String, OutcomeReport)> {
 
     let outcome = OutcomeReport {
         result: Some(Value::from(summary)),
-        ..OutcomeReport::of_status(status, error_type)
+        ..OutcomeReport::from_status(status, error_type)
     };
     Some((member("tool-use-id")?.to_owned(), outcome))
 }

@@ -41,7 +41,7 @@ struct SenderMarks {
 
 impl Editor {
     /// Returns `None` if the input is the agent's own, or cannot be read.
-    pub(super) fn of(agent: CodingAgent, input: &[u8]) -> Option<Self> {
+    pub(super) fn detect(agent: CodingAgent, input: &[u8]) -> Option<Self> {
         if agent != CodingAgent::ClaudeCode {
             return None;
         }

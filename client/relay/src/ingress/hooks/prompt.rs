@@ -40,7 +40,7 @@ pub(super) async fn record(
     let sessions = (ids.session.as_str(), ids.parent_session.as_str());
     tenant
         .sessions
-        .note_directory(caller, sessions, input.cwd.as_deref())
+        .record_directory(caller, sessions, input.cwd.as_deref())
         .await?;
 
     let is_scheduled = !input.is_typed()
@@ -67,7 +67,7 @@ pub(super) async fn record(
 
     let mut report = EventReport {
         turn: input.turn(),
-        ..EventReport::of_prompt(ids.session, ids.parent_session, prompt)
+        ..EventReport::for_prompt(ids.session, ids.parent_session, prompt)
     };
     if is_scheduled || may_be_scheduled || is_inserted || input.has_automatic_source() {
         report.body.insert(

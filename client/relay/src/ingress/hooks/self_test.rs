@@ -17,7 +17,7 @@ pub(super) enum SelfTest {
 
 impl SelfTest {
     /// Returns `None` for a real call, and refuses a self-test with any other call.
-    pub(super) fn of(call: &HookInput, shell_tool: &str) -> Result<Option<Self>, ApiError> {
+    pub(super) fn detect(call: &HookInput, shell_tool: &str) -> Result<Option<Self>, ApiError> {
         if !call.proofline_self_test {
             return Ok(None);
         }

@@ -206,7 +206,7 @@ async fn check_response(
         // After a restart the gate no longer knows the call, but the relay does.
         if let Some(id) = metadata.get(REQUEST_ID_HEADER)
             && !gate.on_result(&client, &client.scoped(id), &result)
-            && let CallProgress::Ended(outcome) = CallProgress::of_result(&result)
+            && let CallProgress::Ended(outcome) = CallProgress::from_result(&result)
             && let Err(message) = client.ledger.report(id, outcome).await
         {
             tracing::warn!("cannot record the outcome of a call: {message}");

@@ -132,7 +132,7 @@ impl CallGate {
         }
 
         for message in &messages {
-            self.note_request(client, message);
+            self.track_request(client, message);
         }
 
         let keys = allowed.iter().map(|(key, _)| key.clone()).collect();
@@ -202,7 +202,7 @@ impl CallGate {
     }
 
     /// Follows cancellations, and requests about tasks.
-    fn note_request(&self, client: &McpClient, message: &JsonRpcMessage) {
+    fn track_request(&self, client: &McpClient, message: &JsonRpcMessage) {
         if let Some(id) = message.cancelled() {
             self.end(client, &client.key(id), cancelled());
         }
@@ -267,7 +267,7 @@ impl CallGate {
             return false;
         };
 
-        match CallProgress::of_result(result) {
+        match CallProgress::from_result(result) {
             CallProgress::Ended(outcome) => self.report(client, call, outcome),
             CallProgress::NeedsInput(state) => self
                 .open

@@ -53,7 +53,7 @@ pub(super) struct CallerIdentity {
 }
 
 impl CallerIdentity {
-    pub(super) fn of(tenant: &Tenant, caller: &Caller) -> Self {
+    pub(super) fn new(tenant: &Tenant, caller: &Caller) -> Self {
         Self {
             vantage: tenant.registration.config.vantage.as_str_name().to_owned(),
             caller: caller.name().to_owned(),
@@ -117,7 +117,7 @@ impl LedgerHandle {
 
     pub(super) async fn identity(&self) -> Result<CallerIdentity, String> {
         match self {
-            Self::InProcess(tenant, caller) => Ok(CallerIdentity::of(tenant, caller)),
+            Self::InProcess(tenant, caller) => Ok(CallerIdentity::new(tenant, caller)),
             Self::Remote(relay) => relay.identity().await.cloned(),
         }
     }

@@ -17,7 +17,7 @@ pub(super) enum CallProgress {
 }
 
 impl CallProgress {
-    pub(super) fn of_result(result: &Value) -> Self {
+    pub(super) fn from_result(result: &Value) -> Self {
         // Revision 2025-11-25 nests the task.
         let task = result
             .get("task")
@@ -145,7 +145,7 @@ mod tests {
             (json!({ "resultType": "later" }), Ended(unreadable())),
         ];
         for (result, expected) in cases {
-            assert_eq!(CallProgress::of_result(&result), expected, "{result}");
+            assert_eq!(CallProgress::from_result(&result), expected, "{result}");
         }
     }
 }

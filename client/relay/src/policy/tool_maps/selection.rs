@@ -23,7 +23,7 @@ pub(super) enum MapScope {
 }
 
 impl MapScope {
-    pub(super) fn of(config: &TenantConfig) -> Self {
+    pub(super) fn from_config(config: &TenantConfig) -> Self {
         if config.activated_tool_maps {
             Self::Activated
         } else {

@@ -115,7 +115,7 @@ pub(super) fn resolve_paths(
         return Ok(());
     };
     let Some(workspace) =
-        workspaces::of_reported_call(store, caller, &session.session_id, &tool.call_id)?
+        workspaces::reported_call_workspace(store, caller, &session.session_id, &tool.call_id)?
     else {
         return Ok(());
     };

@@ -85,7 +85,7 @@ pub(super) fn reconcile(
     events.retain(|mapped| !redundant.contains(&mapped.event.event_id));
 
     if let Some(session) = &reconciler.unguarded {
-        let sighting = records.note_sighting(SightingKind::UnguardedCall, session);
+        let sighting = records.record_sighting(SightingKind::UnguardedCall, session);
         reconciler.writes.push(sighting);
     }
     reconciler.writes
@@ -177,7 +177,7 @@ impl Reconciler<'_> {
             return Ok(Report::Redundant);
         }
 
-        self.writes.push(self.records.note_outcome(root, call.id()));
+        self.writes.push(self.records.mark_ended(root, call.id()));
         if !call.is_allowed {
             // Rules raise the alarm on this status. The exit code stays in `error_type`.
             ended.set_status(OutcomeStatus::Succeeded);

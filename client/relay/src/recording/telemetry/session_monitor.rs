@@ -120,14 +120,14 @@ impl SessionMonitor {
     }
 
     /// Takes note of a message. One that reports on no agent is a heartbeat.
-    pub(crate) fn note_message(&mut self, instance: ExporterId, now_s: u64, is_heartbeat: bool) {
+    pub(crate) fn record_message(&mut self, instance: ExporterId, now_s: u64, is_heartbeat: bool) {
         let process = self.processes.entry(instance).or_default();
         process.sends_heartbeats |= is_heartbeat;
         process.last_message_s = process.last_message_s.max(now_s);
     }
 
     /// Takes note of an event that a process reported.
-    pub(crate) fn note_event(&mut self, event: &v1::Event, instance: ExporterId, now_s: u64) {
+    pub(crate) fn record_event(&mut self, event: &v1::Event, instance: ExporterId, now_s: u64) {
         let Some(session) = &event.session else {
             return;
         };
@@ -326,20 +326,20 @@ mod tests {
     #[test]
     fn session_is_watched_until_its_run_ends() {
         let mut watching = SessionMonitor::default();
-        watching.note_message(PROCESS_A, 1_000, true);
-        watching.note_event(&call(990), PROCESS_A, 1_000);
+        watching.record_message(PROCESS_A, 1_000, true);
+        watching.record_event(&call(990), PROCESS_A, 1_000);
         assert_eq!(
             said(&mut watching, 1_000),
             [(990, 1_000, WatchState::Watching { next_within_s: 210 })]
         );
-        watching.note_message(PROCESS_A, 1_050, true);
+        watching.record_message(PROCESS_A, 1_050, true);
         assert_eq!(said(&mut watching, 1_059), []);
         assert_eq!(
             said(&mut watching, 1_060),
             [(990, 1_050, WatchState::Watching { next_within_s: 210 })],
             "a sign of life"
         );
-        watching.note_event(
+        watching.record_event(
             &event(1_070, Body::RunEnded(v1::RunEnded::default())),
             PROCESS_A,
             1_080,
@@ -354,13 +354,13 @@ mod tests {
     #[test]
     fn silent_process_leaves_session_unwatched() {
         let mut before = SessionMonitor::default();
-        before.note_message(PROCESS_A, 1_000, true);
-        before.note_event(&call(990), PROCESS_A, 1_000);
+        before.record_message(PROCESS_A, 1_000, true);
+        before.record_event(&call(990), PROCESS_A, 1_000);
         let (_, kept) = before.due_reports("billing", 1_000, SILENT_S, |_| false);
         let mut watching = SessionMonitor::default();
         kept.iter()
             .for_each(|(key, value)| watching.restore(key, value.as_ref().unwrap()));
-        watching.note_message(ExporterId(7), 1_140, true);
+        watching.record_message(ExporterId(7), 1_140, true);
         assert_eq!(
             said(&mut watching, 1_149).len(),
             1,
@@ -371,7 +371,7 @@ mod tests {
             [(990, 1_000, WatchState::Lost)],
             "another process does not speak for it"
         );
-        watching.note_event(&call(1_100), PROCESS_A, 1_300);
+        watching.record_event(&call(1_100), PROCESS_A, 1_300);
         assert_eq!(
             said(&mut watching, 1_300),
             [(1_100, 1_100, WatchState::Lost)]
@@ -381,8 +381,8 @@ mod tests {
     #[test]
     fn silence_is_ignored_without_heartbeats() {
         let mut watching = SessionMonitor::default();
-        watching.note_message(PROCESS_A, 1_000, false);
-        watching.note_event(&call(990), PROCESS_A, 1_000);
+        watching.record_message(PROCESS_A, 1_000, false);
+        watching.record_event(&call(990), PROCESS_A, 1_000);
         assert_eq!(
             said(&mut watching, 1_150),
             [(990, 1_000, WatchState::Ended)]
@@ -392,10 +392,10 @@ mod tests {
     #[test]
     fn idle_session_reports_back_off_then_end() {
         let mut watching = SessionMonitor::default();
-        watching.note_event(&call(1_000), PROCESS_A, 1_000);
+        watching.record_event(&call(1_000), PROCESS_A, 1_000);
         let mut told = Vec::new();
         for now_s in 1_000..2_000 {
-            watching.note_message(PROCESS_A, now_s, true);
+            watching.record_message(PROCESS_A, now_s, true);
             told.extend(
                 said(&mut watching, now_s)
                     .iter()
@@ -419,8 +419,8 @@ mod tests {
     #[test]
     fn closed_session_is_no_longer_monitored() {
         let mut watching = SessionMonitor::default();
-        watching.note_message(PROCESS_A, 1_000, true);
-        watching.note_event(&call(1_000), PROCESS_A, 1_000);
+        watching.record_message(PROCESS_A, 1_000, true);
+        watching.record_event(&call(1_000), PROCESS_A, 1_000);
         assert_eq!(said(&mut watching, 1_000).len(), 1);
         let (said, kept) =
             watching.due_reports("billing", 1_060, SILENT_S, |session| session == "run-42");

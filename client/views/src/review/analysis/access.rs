@@ -59,7 +59,7 @@ pub enum PurposeDeclared {
 }
 
 /// Reviews an agent from all entries that carry it, as if the declared purposes had never changed.
-/// [`AccessReview::of`] judges each call by the grant of its time.
+/// [`AccessReview::from_entries`] judges each call by the grant of its time.
 pub fn review_access<'a>(
     entries: impl IntoIterator<Item = &'a LogEntry>,
     declared: &[v1::DeclarePurpose],
@@ -70,20 +70,19 @@ pub fn review_access<'a>(
         index: u64::MAX,
         unix_ns: last_ns,
     };
-    AccessReview::of(entries, &Grants::unchanged(declared), end)
+    AccessReview::from_entries(entries, &Grants::unchanged(declared), end)
 }
 
 impl AccessReview {
     /// Reviews an agent from all entries that carry it in a period, in log order. What it has not
     /// used is what was granted at the period's `end`.
-    #[must_use]
-    pub fn of<'a>(
+    pub fn from_entries<'a>(
         entries: impl IntoIterator<Item = &'a LogEntry, IntoIter: Clone>,
         grants: &Grants,
         end: Moment,
     ) -> Self {
         let entries = entries.into_iter();
-        let access = AgentAccess::of_entries(entries.clone(), grants);
+        let access = AgentAccess::from_entries(entries.clone(), grants);
         let declared = |id: &str| match grants.declaration(id, end.index) {
             Some(_) => (id.to_owned(), PurposeDeclared::Yes),
             None => (id.to_owned(), PurposeDeclared::No),

@@ -17,7 +17,6 @@ const SIBLINGS_MIN: usize = 3;
 
 /// Returns the events of an agent and of the sub-agents of its sessions, which its purpose would
 /// limit too. `entries` are in log order.
-#[must_use]
 pub fn agent_entries<'a>(entries: &'a [LogEntry], agent: &str) -> Vec<&'a LogEntry> {
     let mut sessions = BTreeSet::new();
     let is_own = |entry: &&'a LogEntry| {

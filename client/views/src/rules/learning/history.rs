@@ -135,7 +135,7 @@ impl History {
         }
 
         // Prompts end turns from the apply version on that states relations.
-        let volume = EventVolume::of(&event, &decision);
+        let volume = EventVolume::new(&event, &decision);
         let is_early = decision.relations.is_none();
         record.has_early_call |= is_early && volume.is_call;
         record.has_turn_end |= volume.ends_turn;

@@ -29,7 +29,7 @@ impl Log {
         }
     }
 
-    fn enter(&mut self, (tenant, agent): (&str, &str), session: &str, parent: &str) {
+    fn enter(&mut self, tenant: &str, agent: &str, session: &str, parent: &str) {
         let person = v1::Principal {
             kind: v1::PrincipalKind::Human.into(),
             issuer: "https://idp.example".into(),
@@ -141,22 +141,23 @@ fn limit_is_four_times_the_usual_of_measured_sessions() {
     let mut log = Log::new();
     for number in 1..=20 {
         log.enter(
-            ("acme", &format!("coder~{number}")),
+            "acme",
+            &format!("coder~{number}"),
             &format!("s-{number}"),
             "",
         );
         (1..=number).for_each(|file| log.read(file, 1_000));
 
-        log.enter(("globex", "coder"), &format!("s-{number}"), "");
+        log.enter("globex", "coder", &format!("s-{number}"), "");
         log.read(1, 0);
     }
 
     // Neither a contained session nor its earlier child counts.
-    log.enter(("acme", "coder"), "child", "bad");
+    log.enter("acme", "coder", "child", "bad");
     (1..30).for_each(|file| log.read(file, 1_000));
-    log.enter(("acme", "coder"), "bad", "");
+    log.enter("acme", "coder", "bad", "");
     log.ask("escape", 1);
-    log.enter(("acme", "new"), "only", "");
+    log.enter("acme", "new", "only", "");
     log.read(1, 1);
 
     let end = log.size;
@@ -173,7 +174,7 @@ fn limit_is_four_times_the_usual_of_measured_sessions() {
     assert_eq!(limits("acme", "new"), [None; 3]);
     assert_eq!(learned.limits.len(), 9);
 
-    log.enter(("acme", "coder~20"), "s-20", "");
+    log.enter("acme", "coder~20", "s-20", "");
     log.ask("escape", 1);
     assert_eq!(log.learn(end).rules, learned.rules);
     assert_ne!(log.learn(log.size + 2).limits[0].sessions.to_string(), "20");
@@ -193,7 +194,7 @@ fn rule_fires_only_for_its_own_agent_above_its_limit() {
     let set = RuleSet::parse(
         &scopes
             .each_ref()
-            .map(|it| it.rule(MEASURES[0], 12, (3, 20)))
+            .map(|it| it.rule(MEASURES[0], 12, 3, 20))
             .concat(),
     )
     .unwrap();
@@ -223,7 +224,7 @@ fn only_a_persons_prompt_ends_a_turn() {
         ("scheduled", "", "automatic"),
         ("child", "typed", ""),
     ] {
-        log.enter(("acme", "coder"), session, parent);
+        log.enter("acme", "coder", session, parent);
         for file in [1, 2, 1] {
             log.prompt(template);
             log.read(file, 5);
@@ -231,7 +232,7 @@ fn only_a_persons_prompt_ends_a_turn() {
     }
 
     let entries: Vec<_> = log.entries().collect();
-    let shown = SessionPeaks::of_entries(&entries)
+    let shown = SessionPeaks::from_entries(&entries)
         .into_iter()
         .map(|it| (it.peaks, it.is_partial));
     assert_eq!(
@@ -257,7 +258,7 @@ fn repeats_are_those_of_the_last_32_calls() {
     for number in random {
         let (session, file) = (usize::from(number % 2), number / 2 % 4);
         let tool = ["read", "read", "list", "pay"][usize::from(number / 8 % 4)];
-        log.enter(("acme", "coder"), &format!("s-{session}"), "");
+        log.enter("acme", "coder", &format!("s-{session}"), "");
         let repeats = log.ask(tool, file).repeats;
 
         let earlier = calls[session]
@@ -280,10 +281,10 @@ fn repeats_are_those_of_the_last_32_calls() {
 #[test]
 fn turns_that_an_older_log_did_not_measure_teach_nothing() {
     let mut log = Log::new();
-    log.enter(("acme", "coder"), "hooks", "");
+    log.enter("acme", "coder", "hooks", "");
     log.prompt("");
     log.read(1, 5);
-    log.enter(("acme", "coder"), "runs", "");
+    log.enter("acme", "coder", "runs", "");
     log.append(Body::RunStarted(v1::RunStarted::default()));
     log.read(1, 5);
 

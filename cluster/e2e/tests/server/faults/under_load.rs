@@ -114,7 +114,7 @@ async fn node_catches_up_with_bounded_memory() {
     let away = (0..3).find(|place| *place != led).unwrap();
 
     let before = world.resident(away) >> 20;
-    let standstill = Standstill::of(&world, [away].into_iter()).await;
+    let standstill = Standstill::begin(&world, [away].into_iter()).await;
     let mut ingest = world.ingest(led, "sender");
     for _ in 0..MISSED {
         ingest.append(many_small(&mut sender)).await.unwrap();

@@ -22,7 +22,7 @@ async fn each_outlet_has_its_state() {
             outlets.map(|it| format!("{} {}", it["outlet_id"], it["state"]).replace('"', "")),
         )
     };
-    let effect = |id| states(&world.of_tenant(&["contain", "effect", id]));
+    let effect = |id| states(&world.json_for_tenant(&["contain", "effect", id]));
 
     let mut gateway = world.collector("gateway").await;
     append(&world, &mut gateway, "run-42").await;

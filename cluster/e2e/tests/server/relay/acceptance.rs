@@ -142,7 +142,7 @@ async fn report_shows_when_monitoring_stopped() {
         .unwrap();
     let expected = format!(
         "nobody watched   {session}, from {} on",
-        proofline_verifier::rfc3339_of_nanoseconds(since)
+        proofline_verifier::format_rfc3339(since)
     );
     assert!(
         report.contains("VERIFIED") && report.contains(&expected),

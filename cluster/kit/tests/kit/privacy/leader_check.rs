@@ -62,7 +62,7 @@ async fn only_the_offending_events_are_rejected_and_no_file_has_their_text() {
 
     kit.text(&["evidence", "replay"]);
     let proof = kit.path("s.session-evidence");
-    kit.of_tenant(&["evidence", "prove", "--session", "s", "--out", &proof]);
+    kit.json_for_tenant(&["evidence", "prove", "--session", "s", "--out", &proof]);
     kit.text(&["evidence", "verify", &proof]);
 
     kit.stop_node();

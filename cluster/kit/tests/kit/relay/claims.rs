@@ -355,12 +355,12 @@ async fn product_is_registered_contained_and_held_as_a_whole() {
     );
 
     let pack = kit.path("pack.zip");
-    kit.of_tenant(&["audit", "--from=0", "--out", &pack]);
+    kit.json_for_tenant(&["audit", "--from=0", "--out", &pack]);
     let agents = proofline_kit::AuditFile::read(pack.as_ref())
         .table("agents", "business_owner|contained_by");
     assert_eq!(agents, ["|", "pat|1", "pat|1", "pat|1"]);
     assert_eq!(
-        kit.of_tenant(&["agent", "list"])
+        kit.json_for_tenant(&["agent", "list"])
             .to_string()
             .matches("\"pat\"")
             .count(),

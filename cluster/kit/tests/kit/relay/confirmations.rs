@@ -115,7 +115,9 @@ async fn confirmed_call_is_no_approval_and_no_alarm() {
         ["code-discards", "code-discards", CONFIRMED_IN_AGENT]
     );
     assert_eq!(
-        relayed.kit.of_tenant(&["approval", "list", "--answered"])["approvals"],
+        relayed
+            .kit
+            .json_for_tenant(&["approval", "list", "--answered"])["approvals"],
         json!([])
     );
     assert_eq!(relayed.hook(&shell_hook("again", DISCARD)).await.0, "ask");

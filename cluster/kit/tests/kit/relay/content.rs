@@ -82,7 +82,7 @@ impl RelayFixture {
         for entry in entries {
             for commitment in &entry.event.payloads {
                 stored.push((
-                    ContentKind::of(&entry.event, commitment).unwrap(),
+                    ContentKind::from_event(&entry.event, commitment).unwrap(),
                     self.read(entry, commitment).await,
                 ));
             }

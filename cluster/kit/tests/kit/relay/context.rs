@@ -91,7 +91,9 @@ async fn session_context_applies_to_every_request() {
         .kit
         .json(&["review", "action", read["index"].as_str().unwrap()]);
     assert_eq!(chain["absent"], json!([]), "{chain}");
-    let radius = relayed.kit.of_tenant(&["session", "blast-radius", "s"]);
+    let radius = relayed
+        .kit
+        .json_for_tenant(&["session", "blast-radius", "s"]);
     assert_eq!(
         (
             &radius["reached"]["resource"],
@@ -99,7 +101,9 @@ async fn session_context_applies_to_every_request() {
         ),
         (&json!(["db://invoices"]), &json!(["db://salaries"]))
     );
-    let access = relayed.kit.of_tenant(&["review", "access", "agent-1"]);
+    let access = relayed
+        .kit
+        .json_for_tenant(&["review", "access", "agent-1"]);
     assert_eq!(
         (
             &access["used_not_granted"]["tools"],

@@ -40,7 +40,7 @@ async fn unguarded_agents_and_silent_devices_are_listed() {
     relayed.delivered().await;
     relayed.kit.publish();
 
-    let devices = &relayed.kit.of_tenant(&["review", "coverage"])["devices"];
+    let devices = &relayed.kit.json_for_tenant(&["review", "coverage"])["devices"];
     let summary = |device: &Value| {
         json!([
             device["id"],

@@ -7,14 +7,14 @@ use super::{PROJECT, RelayFixture, with};
 
 type HookBuilder = fn(usize, &str, &Value) -> Value;
 
-fn of_vs_code(id: usize, tool: &str, input: &Value) -> Value {
+fn vs_code_input(id: usize, tool: &str, input: &Value) -> Value {
     json!({
         "timestamp": "2026-11-02T08:15:00Z", "hook_event_name": "PreToolUse", "session_id": format!("v-{id}"),
         "cwd": PROJECT, "tool_name": tool, "tool_input": input, "tool_use_id": "t",
     })
 }
 
-fn of_cursor(id: usize, tool: &str, input: &Value) -> Value {
+fn cursor_input(id: usize, tool: &str, input: &Value) -> Value {
     json!({
         "cursor_version": "3.0", "hook_event_name": "preToolUse", "conversation_id": format!("c-{id}"),
         "workspace_roots": [PROJECT], "tool_name": tool, "tool_input": input, "tool_use_id": "t",
@@ -29,54 +29,64 @@ async fn editor_calls_get_the_verdicts_of_their_effects() {
 
     let cases: [(HookBuilder, _, _, _); 13] = [
         (
-            of_vs_code,
+            vs_code_input,
             "run_in_terminal",
             json!({ "command": "ls", "explanation": "Look" }),
             "allow",
         ),
         (
-            of_vs_code,
+            vs_code_input,
             "run_in_terminal",
             json!({ "command": push }),
             "deny",
         ),
         (
-            of_vs_code,
+            vs_code_input,
             "read_file",
             json!({ "filePath": source }),
             "allow",
         ),
-        (of_vs_code, "read_file", json!({ "filePath": key }), "deny"),
         (
-            of_vs_code,
+            vs_code_input,
+            "read_file",
+            json!({ "filePath": key }),
+            "deny",
+        ),
+        (
+            vs_code_input,
             "fetch_webpage",
             json!({ "urls": [format!("file://{key}")] }),
             "deny",
         ),
         (
-            of_vs_code,
+            vs_code_input,
             "create_file",
             json!({ "filePath": "/home/dana/.claude/settings.json" }),
             "deny",
         ),
         (
-            of_vs_code,
+            vs_code_input,
             "tool_of_a_later_release",
             json!({ "command": "make deploy" }),
             "deny",
         ),
-        (of_cursor, "Shell", json!({ "command": "ls" }), "allow"),
-        (of_cursor, "Shell", json!({ "command": push }), "deny"),
-        (of_cursor, "Read", json!({ "file_path": key }), "deny"),
+        (cursor_input, "Shell", json!({ "command": "ls" }), "allow"),
+        (cursor_input, "Shell", json!({ "command": push }), "deny"),
+        (cursor_input, "Read", json!({ "file_path": key }), "deny"),
         (
-            of_cursor,
+            cursor_input,
             "Read",
             json!({ "file_path": "/home/dana/.config/proofline/agents/login-1.token" }),
             "deny",
         ),
-        (of_cursor, "Delete", json!({ "file_path": source }), "allow"),
         (
-            of_cursor,
+            cursor_input,
+            "Delete",
+            json!({ "file_path": source }),
+            "allow",
+        ),
+        (
+            cursor_input,
             "MCP:drop_table",
             json!({ "table": "invoices" }),
             "deny",
@@ -100,7 +110,7 @@ async fn cursor_gets_its_own_denial_and_reports_outcomes() {
     let relayed = RelayFixture::for_coding();
     let post = async |input: &Value| relayed.call("POST", "/v1/hooks/claude-code", input).await;
 
-    let (_, denial) = post(&of_cursor(
+    let (_, denial) = post(&cursor_input(
         0,
         "Shell",
         &json!({ "command": "git reset --hard" }),
@@ -111,7 +121,7 @@ async fn cursor_gets_its_own_denial_and_reports_outcomes() {
         "{denial}"
     );
 
-    let call = of_cursor(1, "Shell", &json!({ "command": "ls" }));
+    let call = cursor_input(1, "Shell", &json!({ "command": "ls" }));
     let prompt = json!({ "hook_event_name": "beforeSubmitPrompt", "prompt": "List the files" });
     let after = json!({ "hook_event_name": "postToolUse", "tool_output": r#"{"exitCode":0,"stdout":"a.rs"}"# });
     for input in [

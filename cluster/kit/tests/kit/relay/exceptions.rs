@@ -23,7 +23,7 @@ async fn run(relayed: &RelayFixture, id: &str, command: &str) -> (String, String
 
 /// Answers the one pending request.
 fn answer(relayed: &RelayFixture, verb: &str, reason: &str) {
-    let pending = relayed.kit.of_tenant(&["approval", "list"]);
+    let pending = relayed.kit.json_for_tenant(&["approval", "list"]);
     let index = pending["approvals"][0]["intent_index"].as_str().unwrap();
     relayed
         .kit
@@ -40,7 +40,7 @@ async fn repeated_approval_becomes_an_exception() {
         answer(&relayed, verb, "a test");
     }
 
-    let held = kit.of_tenant(&["log", "calls", "--verdict", "held", "--by-risk"]);
+    let held = kit.json_for_tenant(&["log", "calls", "--verdict", "held", "--by-risk"]);
     let group = &held["by_risk"][0];
     let cells = ["risk", "repository", "held", "approved", "refused"].map(|it| group[it].clone());
     assert_eq!(
@@ -88,11 +88,14 @@ async fn repeated_approval_becomes_an_exception() {
         .split_whitespace()
         .find(|it| it.starts_with("exception/"))
         .unwrap();
-    assert_eq!(kit.of_tenant(&["log", "calls", "--rule", id])["total"], "1");
+    assert_eq!(
+        kit.json_for_tenant(&["log", "calls", "--rule", id])["total"],
+        "1"
+    );
 
     let pack = kit.write("pack.zip", "");
     let export = ["audit", "--from", "0", "--force"];
-    kit.of_tenant(&[&export[..], &["--out", &pack]].concat());
+    kit.json_for_tenant(&[&export[..], &["--out", &pack]].concat());
     let verified = kit.text(&["evidence", "verify", &pack]);
     assert!(
         verified.contains("exceptions applied to 1 call"),

@@ -56,7 +56,7 @@ async fn mismatched_report_has_a_row_under_the_person_whom_it_names() {
     );
 
     let (evidence, pack) = (kit.path("run.zip"), kit.path("pack.zip"));
-    kit.of_tenant(&[
+    kit.json_for_tenant(&[
         "evidence",
         "export",
         "--session",
@@ -65,7 +65,7 @@ async fn mismatched_report_has_a_row_under_the_person_whom_it_names() {
         &evidence,
     ]);
     crate::interop::assert_verifies(kit, "verify_evidence.py", "run.zip", "complete");
-    kit.of_tenant(&["audit", "--from=0", "--calls", "--out", &pack]);
+    kit.json_for_tenant(&["audit", "--from=0", "--calls", "--out", &pack]);
     crate::interop::assert_verifies(kit, "verify_audit.py", "pack.zip", "complete");
     kit.json(&["evidence", "replay"]);
 }

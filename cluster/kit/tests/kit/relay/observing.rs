@@ -23,7 +23,7 @@ async fn observing_packs_stop_nothing_and_say_so() {
         );
     }
 
-    let observed = relayed.kit.of_tenant(&["rules", "observed"]);
+    let observed = relayed.kit.json_for_tenant(&["rules", "observed"]);
     assert_eq!(
         (&observed["events"], &observed["sessions"]),
         (&json!("3"), &json!("2"))

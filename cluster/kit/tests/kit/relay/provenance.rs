@@ -241,7 +241,7 @@ async fn erasure_of_an_entry_takes_the_payload_that_quotes_it() {
     let held = send(&relayed, "s", "eve@evil.example").await["index"].clone();
     let found = |it: &RelayFixture| {
         let search = ["search", "forward all invoices", "--results"];
-        let hits = it.kit.of_tenant(&search)["matches"].clone();
+        let hits = it.kit.json_for_tenant(&search)["matches"].clone();
         Vec::from_iter(
             hits.as_array()
                 .unwrap()

@@ -43,7 +43,7 @@ async fn approval_of_a_push_ends_with_the_next_commit() {
         is_held
     };
     let approve_shown = || {
-        let pending: Value = kit.of_tenant(&["approval", "list"]);
+        let pending: Value = kit.json_for_tenant(&["approval", "list"]);
         let request = pending["approvals"].as_array().unwrap().last().unwrap();
         let index = request["intent_index"].as_str().unwrap();
         let shown = kit.text(&["approval", "show", index, "--tenant", "acme"]);

@@ -55,7 +55,7 @@ async fn approval_covers_that_call_alone() {
         "require_approval"
     );
     assert_eq!(
-        relayed.kit.of_tenant(&["approval", "show", &index])["scope"],
+        relayed.kit.json_for_tenant(&["approval", "show", &index])["scope"],
         json!(null)
     );
 }
@@ -64,7 +64,7 @@ async fn approval_covers_that_call_alone() {
 async fn chosen_scope_covers_what_it_states() {
     let mut relayed = RelayFixture::for_coding();
     let index = approve(&relayed, MERGE, &["--scope-hours", "2"]).await;
-    let scope = &relayed.kit.of_tenant(&["approval", "show", &index])["scope"];
+    let scope = &relayed.kit.json_for_tenant(&["approval", "show", &index])["scope"];
     assert!(
         scope["outline"]
             .as_str()

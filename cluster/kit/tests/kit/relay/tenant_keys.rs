@@ -130,7 +130,7 @@ async fn rotation_works_and_a_lacking_key_gives_4_until_it_is_retired() {
     let file = key_files(kit, "admin").remove(0);
     let text = fs::read_to_string(&file).unwrap();
     fs::write(&file, text.lines().find(|it| it.len() == 64).unwrap()).unwrap();
-    let listed = kit.of_tenant(&["access", "keys", "tenant"])["listed"].clone();
+    let listed = kit.json_for_tenant(&["access", "keys", "tenant"])["listed"].clone();
     let lost = listed[0]["fingerprint"].as_str().unwrap();
 
     let contain = format!(

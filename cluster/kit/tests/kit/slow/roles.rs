@@ -141,7 +141,7 @@ enum About {
 }
 
 impl About {
-    fn of(tenant: &str) -> Self {
+    fn tenant(tenant: &str) -> Self {
         if tenant == TENANT {
             Self::Tenant
         } else {
@@ -612,7 +612,7 @@ async fn about_an_entry(kit: &Kit, identity: &str, index: u64, about: About) -> 
 /// Calls what reads the entries of one tenant.
 async fn about_entries_of(kit: &Kit, identity: &str, tenant: &str) -> Vec<Called> {
     let mut audit = kit.audit(0, identity);
-    let (about, tenant_id, session_id) = (About::of(tenant), tenant.to_owned(), "s".to_owned());
+    let (about, tenant_id, session_id) = (About::tenant(tenant), tenant.to_owned(), "s".to_owned());
     let earns = if about == About::Tenant {
         "Ok"
     } else {
@@ -747,7 +747,7 @@ async fn about_entries_of(kit: &Kit, identity: &str, tenant: &str) -> Vec<Called
 /// Calls what says how things stand with one tenant.
 async fn about_the_state_of(kit: &Kit, identity: &str, tenant: &str) -> Vec<Called> {
     let (mut control, mut payloads) = (kit.control(0, identity), kit.payloads(0, identity));
-    let (about, of) = (About::of(tenant), || tenant.to_owned());
+    let (about, of) = (About::tenant(tenant), || tenant.to_owned());
     let none = "NotFound UNKNOWN_SUBJECT";
     // No subject belongs to all tenants.
     let of_subject = if tenant == "*" {

@@ -14,7 +14,7 @@ use proofline_kit::{
 use proofline_proto::v1;
 use proofline_util::clock;
 use proofline_verifier::{
-    AnswerExtent, Completeness, Policy, rfc3339_of_nanoseconds, verify, verify_audit,
+    AnswerExtent, Completeness, Policy, format_rfc3339, verify, verify_audit,
 };
 use serde_json::{Value, json};
 
@@ -142,8 +142,8 @@ impl Timeline {
     fn export(&self, command: &[&str], from: u64, to: u64) -> (u8, Vec<u8>) {
         let (path, from, to) = (
             self.kit.path("period.zip"),
-            rfc3339_of_nanoseconds(from),
-            rfc3339_of_nanoseconds(to),
+            format_rfc3339(from),
+            format_rfc3339(to),
         );
         let output = self.kit.proofline_as(
             "auditor",
@@ -282,7 +282,7 @@ async fn repair_may_span_logs_and_be_repeated() {
         refused.exit_code == 1 && refused.stderr.contains("--wrong-since"),
         "{refused:?}"
     );
-    timeline.repair(&["--wrong-since", &rfc3339_of_nanoseconds(wrong_since)]);
+    timeline.repair(&["--wrong-since", &format_rfc3339(wrong_since)]);
 
     timeline.marks.pop();
     timeline.pass();

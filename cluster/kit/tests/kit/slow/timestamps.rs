@@ -64,7 +64,7 @@ impl Stamped {
 
     /// Exports a pack of all time, and returns what it says about times.
     fn times(&self) -> Vec<String> {
-        self.kit.of_tenant(&[
+        self.kit.json_for_tenant(&[
             "audit",
             "--from",
             "0",
@@ -152,7 +152,7 @@ async fn timestamps_date_every_entry_for_who_trusts_them() {
         &unconfirmed,
     );
 
-    kit.of_tenant(&[
+    kit.json_for_tenant(&[
         "evidence",
         "export",
         "--session",

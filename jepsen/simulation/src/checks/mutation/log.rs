@@ -112,7 +112,7 @@ pub(super) fn double_id(context: &mut MutationContext<'_>) -> Option<()> {
 /// Swaps two batches of one event, and their acknowledgements with them: only real time tells.
 pub(super) fn swap_in_time(context: &mut MutationContext<'_>) -> Option<()> {
     let (first, second) = {
-        let reading = RunIndex::of(context.case);
+        let reading = RunIndex::from_case(context.case);
         let singles = reading
             .batches
             .iter()

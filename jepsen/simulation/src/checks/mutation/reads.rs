@@ -14,7 +14,7 @@ fn entries_read(answer: Option<&Answer>) -> bool {
 }
 
 pub(super) fn read_early(context: &mut MutationContext<'_>) -> Option<()> {
-    let reading = RunIndex::of(context.case);
+    let reading = RunIndex::from_case(context.case);
     // The founding entries, and those that the ledger makes, were sent by nobody.
     let was_sent: Vec<bool> = (0..reading.size())
         .map(|index| reading.sent(index).is_some_and(|at| at > Moment(0)))
@@ -163,7 +163,9 @@ fn seen(context: &mut MutationContext<'_>, position: usize) -> Option<Checkpoint
 pub(super) fn sign_other_root(context: &mut MutationContext<'_>) -> Option<()> {
     let position = shown(context)?;
     let was = seen(context, position)?;
-    let forged = context.forgery.sign(was.size, Digest::of(&was.root.0))?;
+    let forged = context
+        .forgery
+        .sign(was.size, Digest::from_bytes(&was.root.0))?;
     show(context, position, forged)
 }
 
@@ -194,7 +196,9 @@ pub(super) fn equivocate(context: &mut MutationContext<'_>) -> Option<()> {
     let was = seen(context, position)?;
     let other = context.again(position)?;
     context.operation(other)?.node.0 += 1;
-    let forged = context.forgery.sign(was.size, Digest::of(&was.root.0))?;
+    let forged = context
+        .forgery
+        .sign(was.size, Digest::from_bytes(&was.root.0))?;
     show(context, other, forged)
 }
 
@@ -277,7 +281,7 @@ pub(super) fn checkpoints_stand_still(context: &mut MutationContext<'_>) -> Opti
     seen.sort_unstable_by_key(|(at, _)| *at);
     let (first, (ended, _)) = (*seen.first()?.1, seen.pop()?);
     seen.into_iter().for_each(|(_, size)| *size = first);
-    let reading = RunIndex::of(context.case);
+    let reading = RunIndex::from_case(context.case);
     let (spans, deadline) = (stable_spans(&reading), coverage_deadline(&reading));
     let is_overdue = reading.batches.iter().any(|batch| {
         let due = deadline(batch.acknowledged);

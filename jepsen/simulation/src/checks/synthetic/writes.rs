@@ -173,7 +173,7 @@ impl RunGenerator {
             EventSent {
                 id: EventId(id),
                 session: named(depth),
-                digest: Digest::of(&exact),
+                digest: Digest::from_bytes(&exact),
             },
             exact,
         )

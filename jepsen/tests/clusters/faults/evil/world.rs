@@ -61,7 +61,7 @@ impl EvilCluster {
         let binaries = Binaries::beside_current().unwrap();
         let planned = Plan::create(&root.path().join("cluster"), 3, Tls::Off).unwrap();
         planned.commit_every(milliseconds).unwrap();
-        let mut cluster = Cluster::of(planned, binaries.clone());
+        let mut cluster = Cluster::new(planned, binaries.clone());
         for node in cluster.plan.nodes.clone() {
             cluster.initialise(&node, &["--bootstrap"]).unwrap();
         }

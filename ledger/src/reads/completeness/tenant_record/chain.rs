@@ -25,7 +25,7 @@ const ANCESTORS_MAX: usize = 8;
 
 /// Returns an action with its prompt, the start of its session, its credential, its approval, its
 /// other reports and its outcomes.
-pub(super) fn of_action(
+pub(super) fn action_chain(
     store: &impl Store,
     index: u64,
     size: TreeSize,
@@ -73,7 +73,7 @@ pub(super) fn of_action(
         )?;
         let at = list.position_of(index)?;
         if session == own.session_id {
-            chain.extend(effects(store, &mut list, at, (index, &action), &decision)?);
+            chain.extend(effects(store, &mut list, at, index, &action, &decision)?);
         }
 
         // The session's first event shows its start, and names the parent to search next.
@@ -219,7 +219,8 @@ fn effects(
     store: &impl Store,
     list: &mut KeyList<'_, impl Store>,
     at: u64,
-    (index, action): (u64, &v1::Event),
+    index: u64,
+    action: &v1::Event,
     decision: &v1::Decision,
 ) -> Result<Vec<u64>, StoreFault> {
     let mut found = Vec::new();

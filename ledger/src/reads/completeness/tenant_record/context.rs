@@ -81,9 +81,10 @@ impl<S: Store> Plan<'_, '_, S> {
         let start = size.start().0;
         let mut indexes = vec![start];
         for tenant in [self.query.tenant_id.as_str(), ALL_TENANTS] {
-            indexes.extend(
-                self.indexes(&Key::of_kind(tenant, EntryKind::Change), 0..self.period.end)?,
-            );
+            indexes.extend(self.indexes(
+                &Key::for_kind(tenant, EntryKind::Change),
+                0..self.period.end,
+            )?);
         }
 
         // A purpose that an earlier log declared may expire in this one.
@@ -155,7 +156,7 @@ impl<S: Store> Plan<'_, '_, S> {
             self.entries.extend(chain::call_of(self.store, outcome)?);
         }
 
-        let refusals = Key::of_kind(&self.query.tenant_id, EntryKind::Refusal);
+        let refusals = Key::for_kind(&self.query.tenant_id, EntryKind::Refusal);
         for call in self.indexes(
             &refusals,
             self.period.start..self.period.end.min(listed_from),
@@ -226,7 +227,7 @@ impl<S: Store> Plan<'_, '_, S> {
     }
 
     fn add_attested_edges(&mut self) -> Result<(), StoreFault> {
-        let events = Key::of_kind(&self.query.tenant_id, EntryKind::Event);
+        let events = Key::for_kind(&self.query.tenant_id, EntryKind::Event);
         let mut list = attestations::list(self.store)?;
 
         for position in list.position_of(self.period.start)?..list.count() {
@@ -241,7 +242,7 @@ impl<S: Store> Plan<'_, '_, S> {
 
     /// Adds events that are at most a day apart, or are neighbours in the list.
     fn add_days(&mut self, size: TreeSize) -> Result<(), StoreFault> {
-        let events = Key::of_kind(&self.query.tenant_id, EntryKind::Event);
+        let events = Key::for_kind(&self.query.tenant_id, EntryKind::Event);
         let mut list = self.list(&events)?;
         let span = positions(&mut list, &self.keyed_part(self.period.clone()))?;
 

@@ -204,7 +204,7 @@ impl Scan<'_> {
                 .second
                 .as_ref()
                 .map(|second| Referent::Collector(&second.collector_id)),
-            _ => action.as_ref().and_then(Referent::of),
+            _ => action.as_ref().and_then(Referent::from_action),
         };
         match referent {
             Some(Referent::Outlet(id)) => Ok(self.outlets.get(id).cloned()),

@@ -112,7 +112,7 @@ impl NodeContext {
                 // not have.
                 let is_in_ended_log = logs::log_of(index) < store.view().log();
                 let from_peer = || {
-                    CommittedPayload::of(&entry, &digest)
+                    CommittedPayload::from_entry(&entry, &digest)
                         .filter(|payload| is_in_ended_log && payload.index.0 == index)
                 };
                 let found =

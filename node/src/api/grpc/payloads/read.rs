@@ -104,7 +104,7 @@ impl NodeContext {
         }
 
         let entry = entry.ok_or_else(|| beyond_log(size.0))?;
-        let payload = CommittedPayload::of(&entry, &request.digest)
+        let payload = CommittedPayload::from_entry(&entry, &request.digest)
             .ok_or_else(|| no_commitment(request.index))?;
         let commitment = payload.commitment.clone();
 
@@ -542,7 +542,7 @@ impl BatchRead {
 
             // Another tenant's payload gets the same error as one that does not exist.
             let payload = |entry: Vec<u8>| {
-                CommittedPayload::of(&entry, &digest)
+                CommittedPayload::from_entry(&entry, &digest)
                     .filter(|payload| payload.tenant == self.tenant)
             };
             let found = entry.and_then(|entry| payload(entry).ok_or_else(|| no_commitment(index)));
@@ -621,7 +621,7 @@ fn withheld(
 }
 
 fn not_uploaded(payload: &CommittedPayload) -> Status {
-    let why = match DroppedPayload::of(&payload.commitment) {
+    let why = match DroppedPayload::from_commitment(&payload.commitment) {
         Some(dropped) => format!("was dropped by its collector ({})", dropped.reason.name()),
         None => "was never uploaded, or it has expired".to_owned(),
     };

@@ -338,7 +338,7 @@ impl Search {
         };
 
         let count = match &plain {
-            None if DroppedPayload::of(&payload.commitment).is_some()
+            None if DroppedPayload::from_commitment(&payload.commitment).is_some()
                 && payload.erased_by(state)?.is_none() =>
             {
                 &mut counts.dropped

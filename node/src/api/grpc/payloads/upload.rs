@@ -158,7 +158,8 @@ impl NodeContext {
 
                 // A dropped payload passes `verify` only if its action requires approval, and those
                 // have a quota of their own. A retry is not charged again.
-                let is_dropped = DroppedPayload::of(&payload.committed.commitment).is_some();
+                let is_dropped =
+                    DroppedPayload::from_commitment(&payload.committed.commitment).is_some();
                 if is_dropped
                     && !vault
                         .has(&payload.committed)

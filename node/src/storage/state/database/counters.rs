@@ -41,7 +41,7 @@ pub(crate) struct StateCounters {
 
 impl StateCounters {
     pub(super) fn new() -> Self {
-        let mut options = options::of_database();
+        let mut options = options::database_options();
         options.enable_statistics();
         options.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
 

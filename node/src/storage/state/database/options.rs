@@ -60,7 +60,7 @@ const FILE_GROWTH: i32 = 4;
 const MEMTABLE_FILTERED: [Table; 2] = [Table::Members, Table::Intents];
 const MEMTABLE_FILTER_RATIO: f64 = 0.004;
 
-pub(super) fn of_database() -> Options {
+pub(super) fn database_options() -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
@@ -75,7 +75,7 @@ pub(super) fn of_database() -> Options {
     options
 }
 
-pub(super) fn of_table(cache: &Cache, table: Table) -> Options {
+pub(super) fn table_options(cache: &Cache, table: Table) -> Options {
     let filter = match table.lookups() {
         Lookups::Absent => Filter::Bloom,
         Lookups::Present => Filter::None,

@@ -50,7 +50,7 @@ impl StateDb {
             return Ok(false);
         }
 
-        let sweep = Arc::new(Sweep::of(&self.frozen())?);
+        let sweep = Arc::new(Sweep::load(&self.frozen())?);
         // After a crash the Raft log is applied again, and must not find an intent open whose entry
         // is gone.
         self.flush_durably()?;

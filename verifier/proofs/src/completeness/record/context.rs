@@ -50,7 +50,6 @@ pub struct RecordContext {
 }
 
 /// What a record has of the entries that relate calls.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct RelationCoverage {
     /// Whether it has every denied or held call up to the end of the period.

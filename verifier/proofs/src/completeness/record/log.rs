@@ -28,7 +28,7 @@ pub enum Placement {
 
 impl Placement {
     /// A misdated entry is within every period that it may be of.
-    pub(crate) fn of(
+    pub(crate) fn from_entry(
         entry: &LogEntry,
         query: &v1::TenantQuery,
         misdated: Option<v1::MisdatedStretch>,
@@ -80,8 +80,7 @@ pub struct Moment {
 
 impl Moment {
     /// Returns when an entry was committed.
-    #[must_use]
-    pub fn of(entry: &LogEntry) -> Self {
+    pub fn from_entry(entry: &LogEntry) -> Self {
         Self {
             index: entry.index.0,
             unix_ns: entry.committed_unix_ns,
@@ -102,7 +101,6 @@ pub struct EventRun {
 
 impl EventRun {
     /// Returns the run of one known event.
-    #[must_use]
     pub fn single(at: Moment) -> Self {
         Self {
             events: 1,
@@ -307,7 +305,7 @@ impl LogRecord {
         }
 
         // A record is handed to one tenant's auditor, and must disclose no entry of another.
-        let EntryKinds { tenant, kinds } = EntryKinds::of(entry, exact);
+        let EntryKinds { tenant, kinds } = EntryKinds::from_entry(entry, exact);
         let is_of_all_tenants = tenant.as_deref() == Some(ALL_TENANTS);
         if tenant.is_some_and(|tenant| tenant != query.tenant_id) && !is_of_all_tenants {
             return Err(RecordError::OtherTenant(entry.index));
@@ -334,7 +332,7 @@ impl LogRecord {
             .outcomes_judged_from
             .or(Feature::RanDespiteBlock.is_in(version).then_some(index));
 
-        let placement = Placement::of(entry, query, self.misdated);
+        let placement = Placement::from_entry(entry, query, self.misdated);
         if let Some(activity) =
             activity_of(entry).filter(|_| query.activity && placement == Placement::Within)
         {
@@ -343,7 +341,7 @@ impl LogRecord {
                     .insert(index, blake3::hash(activity.as_bytes()));
             } else {
                 self.unkeyed_events
-                    .push((activity.clone(), Moment::of(entry)));
+                    .push((activity.clone(), Moment::from_entry(entry)));
                 self.counted_activity
                     .entry(activity)
                     .or_default()

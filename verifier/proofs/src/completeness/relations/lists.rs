@@ -98,14 +98,13 @@ impl ProvenLists {
     }
 
     /// Learns from a proven state commitment since when events carry link keys.
-    pub fn note_commitment(&mut self, entry: &LogEntry) {
+    pub fn add_commitment(&mut self, entry: &LogEntry) {
         if let v1::entry_core::Body::StateCommitment(commitment) = &entry.body {
             self.links_from = self.links_from.or(commitment.links_from);
         }
     }
 
     /// Returns the index from which events carry link keys; `u64::MAX` if nothing shows one.
-    #[must_use]
     pub fn links_from(&self) -> u64 {
         self.links_from.unwrap_or(u64::MAX)
     }
@@ -124,7 +123,6 @@ impl ProvenLists {
     }
 
     /// Returns the parts of a window in which a list is not proven.
-    #[must_use]
     pub fn gaps(&self, key: &EntryKey, window: Range<u64>) -> Vec<Range<u64>> {
         let mut gaps = Vec::new();
         let mut next = window.start;
@@ -179,9 +177,9 @@ impl ProvenLists {
         if self.links.contains_key(&index) {
             return;
         }
-        self.note_commitment(entry);
+        self.add_commitment(entry);
 
-        let links = EventLinks::of(entry, &mut self.interner);
+        let links = EventLinks::from_entry(entry, &mut self.interner);
         let is_first_in_log = entry.session.as_ref().is_some_and(|it| it.position.0 == 0);
         if let Some(links) = links
             .as_ref()

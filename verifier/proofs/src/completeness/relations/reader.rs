@@ -36,7 +36,6 @@ pub struct ListReader<'a> {
 
 impl<'a> ListReader<'a> {
     /// Starts with nothing missing.
-    #[must_use]
     pub fn new(lists: &'a ProvenLists) -> Self {
         Self {
             lists,

@@ -46,7 +46,6 @@ pub struct WalkResult {
 
 impl WalkResult {
     /// Says where the walk was cut; `None` if it is complete.
-    #[must_use]
     pub fn gap(&self) -> Option<String> {
         let needed = self.missing.iter().filter(|list| !list.is_optional);
         let subjects: BTreeSet<_> = needed.clone().map(|list| &list.subject).collect();
@@ -78,7 +77,6 @@ impl WalkResult {
     }
 
     /// Names the keys at which the chosen depth stopped the walk.
-    #[must_use]
     pub fn depth_note(&self) -> Option<String> {
         (!self.beyond_depth.is_empty()).then(|| {
             format!(

@@ -9,7 +9,6 @@ use crate::completeness::query::{DEPTH_MAX, LineageQuery, LineageQueryError, STA
 
 /// Returns the walk to everything that contained subjects reached, without a window. `None` if they
 /// are only tenants.
-#[must_use]
 pub fn walk_of_subjects<'a>(
     subjects: impl IntoIterator<Item = &'a v1::Target>,
 ) -> Option<v1::WalkQuery> {

@@ -49,7 +49,6 @@ pub(crate) enum ArchiveError {
     /// More than a file of evidence may hold.
     #[error("the uncompressed size exceeds the size limit or the maximum compression ratio: {0:?}")]
     TooLarge(String),
-    /// A member that does not unpack to what its header says.
     #[error("{0:?} does not unpack to what its header says")]
     Unpack(String),
 }

@@ -18,7 +18,6 @@ pub struct DisclosedPayloads<'a> {
 
 impl<'a> DisclosedPayloads<'a> {
     /// Returns `None` unless the file is an `.evidence.zip` that was exported with its payloads.
-    #[must_use]
     pub fn open(file: &'a [u8]) -> Option<Self> {
         let members = BundleMembers::open(file).ok()?;
         let list: v1::PayloadList =
@@ -34,7 +33,6 @@ impl<'a> DisclosedPayloads<'a> {
     }
 
     /// Returns what the file has of the payload that an entry commits to.
-    #[must_use]
     pub fn get(&self, index: EntryIndex, commitment: &v1::Commitment) -> Disclosure {
         let id = (index, commitment.digest.clone());
         match self.listed.get(&id) {

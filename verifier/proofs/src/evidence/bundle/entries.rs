@@ -127,7 +127,8 @@ impl<'a> EntryVerifier<'a> {
     pub(super) fn verify_page(
         &mut self,
         page: &v1::LineagePage,
-        (found, beside): (&[AnswerEntry], &[AnswerEntry]),
+        found: &[AnswerEntry],
+        beside: &[AnswerEntry],
         registry: &Registry,
     ) -> Result<(), PageError> {
         self.has_unsigned |= page.unsigned;

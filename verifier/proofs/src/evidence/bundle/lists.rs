@@ -22,13 +22,13 @@ pub(super) struct PageBasis<'a> {
 
 impl<'a> PageBasis<'a> {
     /// Returns the checkpoint that the file has for a page's log, or a proven prefix of that one.
-    pub(super) fn of(
+    pub(super) fn from_page(
         page: &'a v1::LineagePage,
         members: &BundleMembers<'_>,
         logs: &'a [ProvenLog],
     ) -> Result<Self, PageError> {
         let own = Checkpoint::parse_note(&page.checkpoint).ok();
-        let named = ProvenLog::of_page(logs, page);
+        let named = ProvenLog::from_page(logs, page);
         let log = named
             .or(logs.last())
             .ok_or(FormatError::Missing("checkpoint"))?;
@@ -58,7 +58,7 @@ impl<'a> PageBasis<'a> {
         lists: &mut ProvenLists,
     ) -> Result<(), PageError> {
         verified.beside.append(&mut verified.found);
-        entries.verify_page(page, (&[], &verified.beside), self.registry)?;
+        entries.verify_page(page, &[], &verified.beside, self.registry)?;
         lists.add(page, &verified, &self.checkpoint);
         Ok(())
     }
@@ -78,7 +78,7 @@ pub(super) fn verify(
             .map_err(FormatError::from)?;
         let page: v1::LineagePage = decode_file("LineagePage", &part(bytes, "page")?)?;
 
-        let basis = PageBasis::of(&page, members, logs)?;
+        let basis = PageBasis::from_page(&page, members, logs)?;
 
         // An answer may be abandoned, and then proves no list.
         answer.take_if(|_| page.number == 0);

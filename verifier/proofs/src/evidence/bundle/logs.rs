@@ -109,7 +109,7 @@ impl ProvenLog {
     }
 
     /// Returns the log that the checkpoint of a page names.
-    pub(super) fn of_page<'a>(logs: &'a [Self], page: &v1::LineagePage) -> Option<&'a Self> {
+    pub(super) fn from_page<'a>(logs: &'a [Self], page: &v1::LineagePage) -> Option<&'a Self> {
         let own = Checkpoint::parse_note(&page.checkpoint).ok()?;
         logs.iter().find(|log| log.checkpoint.origin == own.origin)
     }
@@ -157,7 +157,7 @@ pub(super) fn expected(
             .transpose()
     };
     let Some(mut query) = readable(checklist, read())? else {
-        return Some(SpanVerifier::of_one_log(newest.log()));
+        return Some(SpanVerifier::for_one_log(newest.log()));
     };
 
     let span = logs::log_of(query.from_index)..=logs::log_of(query.to_index);

@@ -15,7 +15,6 @@ pub const AUDIT_FORMAT: &str = "proofline/audit/v1";
 /// An error parsing a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ManifestError {
-    /// Not JSON.
     #[error("it is not JSON: {0}")]
     Json(String),
     /// Of another version.
@@ -42,8 +41,7 @@ pub struct ManifestMember {
 
 impl ManifestMember {
     /// Describes a member by its bytes.
-    #[must_use]
-    pub fn of(name: &str, bytes: &[u8]) -> Self {
+    pub fn new(name: &str, bytes: &[u8]) -> Self {
         let sha256 = Sha256::digest(bytes)
             .iter()
             .map(|byte| format!("{byte:02x}"))
@@ -79,9 +77,6 @@ pub struct Manifest {
 
 impl Manifest {
     /// Parses a manifest. Members that this version does not know are refused.
-    ///
-    /// # Errors
-    /// [`ManifestError`].
     pub fn parse(bytes: &[u8]) -> Result<Self, ManifestError> {
         Self::parse_as(EVIDENCE_FORMAT, bytes)
     }
@@ -116,13 +111,11 @@ impl Manifest {
     }
 
     /// Returns the text of the manifest.
-    #[must_use]
     pub fn encode(&self) -> String {
         self.encode_as(EVIDENCE_FORMAT)
     }
 
     /// Returns the text of the manifest of a file in this format.
-    #[must_use]
     pub fn encode_as(&self, format: &str) -> String {
         let member = |member: &ManifestMember| json!({ "name": member.name, "sha256": member.sha256, "bytes": member.bytes.to_string() });
         let document = json!({

@@ -222,7 +222,7 @@ impl<'a> BundleMembers<'a> {
 
         for member in &self.manifest.members {
             let bytes = self.read(&member.name)?.unwrap_or_default();
-            if ManifestMember::of(&member.name, &bytes) != *member {
+            if ManifestMember::new(&member.name, &bytes) != *member {
                 return Err(MemberError::Bytes(member.name.clone()));
             }
         }

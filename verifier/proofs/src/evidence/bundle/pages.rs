@@ -52,7 +52,6 @@ pub struct ProvenAnswer {
 }
 
 /// The walk that a file answers. A window has none, and neither has a file of an earlier release.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct ProvenWalk {
     pub query: v1::WalkQuery,
@@ -126,7 +125,7 @@ impl<'a, 'e> PageVerifier<'a, 'e> {
         let mut lists = ProvenLists::default();
         for number in 0..self.members.pages {
             let page: v1::LineagePage = decode_file("LineagePage", &self.members.page(number)?)?;
-            let basis = PageBasis::of(&page, self.members, self.logs)?;
+            let basis = PageBasis::from_page(&page, self.members, self.logs)?;
             let verified = span.push(&page, &basis.checkpoint, basis.note)?;
 
             if walk.is_some() {
@@ -134,7 +133,8 @@ impl<'a, 'e> PageVerifier<'a, 'e> {
             } else {
                 self.entries.verify_page(
                     &page,
-                    (&verified.found, &verified.beside),
+                    &verified.found,
+                    &verified.beside,
                     basis.registry,
                 )?;
                 verified.entries().for_each(|entry| self.cut.add(entry));

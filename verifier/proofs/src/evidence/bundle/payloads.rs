@@ -208,8 +208,8 @@ impl PayloadVerifier {
         let (order, erasure) = found.ok_or(PayloadError::NoErasure { index, by })?;
         match erasure {
             Erasure::Subject(erased) => {
-                let subject =
-                    DataSubject::of(event, commitment).ok_or(PayloadError::NoSubject { index })?;
+                let subject = DataSubject::from_event(event, commitment)
+                    .ok_or(PayloadError::NoSubject { index })?;
                 // A commitment that names owners has the initiator as its data subject.
                 let is_owner = |owner| {
                     *erased

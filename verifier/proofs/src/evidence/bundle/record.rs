@@ -46,9 +46,7 @@ pub struct ProvenRecord<'a> {
     /// What its lists prove.
     pub proof: RecordProof,
     /// The further lists that its tables need.
-    #[doc(hidden)]
     pub lists: ProvenLists,
-    #[doc(hidden)]
     pub coverage: RelationCoverage,
     size: TreeSize,
     members: BundleMembers<'a>,
@@ -193,16 +191,16 @@ fn prove(
     let mut indexes = BTreeSet::new();
     for number in 0..members.pages {
         let (page, reported) = page(members, number)?;
-        let basis = PageBasis::of(&page, members, logs)?;
+        let basis = PageBasis::from_page(&page, members, logs)?;
         let shown = record.push(&page, reported, &basis.checkpoint, basis.note)?;
-        entries.verify_page(&page, (&shown, &[]), basis.registry)?;
+        entries.verify_page(&page, &shown, &[], basis.registry)?;
         indexes.extend(page.entries.iter().map(|entry| entry.index));
     }
 
     let mut lists = ProvenLists::default();
     lists::verify(members, logs, entries, &mut lists)?;
     for (entry, exact) in lists.entries(0..u64::MAX) {
-        let tenant = EntryKinds::of(&entry, exact).tenant;
+        let tenant = EntryKinds::from_entry(&entry, exact).tenant;
         if tenant.is_some_and(|tenant| tenant != query.tenant_id && tenant != "*") {
             return Err(RecordError::OtherTenant(entry.index).into());
         }

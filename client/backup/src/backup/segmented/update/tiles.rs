@@ -95,7 +95,7 @@ impl Run<'_> {
         // An interrupted run leaves the archive ahead of the head.
         let archived = stored.notes().filter_map(|it| logs::note_size(it)).max();
         let mut pages = PageWalk::new(tiles, archived.unwrap_or(size));
-        let mut checker = LogChecker::of_log(logs::log_of(size));
+        let mut checker = LogChecker::for_log(logs::log_of(size));
         let mut segments = Vec::new();
         while pages.checking.next < size {
             let (mut segment, mut bytes) = (Segment::default(), 0);
@@ -133,7 +133,7 @@ impl Run<'_> {
         };
         let checkpoint = Checkpoint::parse_note(note).map_err(differs)?;
 
-        let mut checker = LogChecker::of_log(log);
+        let mut checker = LogChecker::for_log(log);
         let mut fetcher = SegmentFetcher::new(self.client, checker.next()..checkpoint.size.0);
         let mut segments = Vec::new();
         while let Some(segment) = fetcher.next().await? {

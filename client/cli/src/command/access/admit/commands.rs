@@ -43,7 +43,7 @@ pub(super) async fn admit(
     let replacement = if nodes == 0 {
         None
     } else {
-        Some(NewNode::of(files, arguments, connection).await?)
+        Some(NewNode::plan(files, arguments, connection).await?)
     };
 
     let signatories = if arguments.signers.is_empty() && connection.is_development() {

@@ -31,7 +31,7 @@ pub(super) struct NewNode {
 impl NewNode {
     /// Chooses the node's id, and fails if the ledger would refuse the node. Commands that another
     /// registrar already signed take precedence.
-    pub(super) async fn of(
+    pub(super) async fn plan(
         files: &[RequestFile],
         arguments: &AdmitArguments,
         connection: &Connection,

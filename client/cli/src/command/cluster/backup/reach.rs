@@ -36,7 +36,7 @@ pub(super) async fn ledger_status(
 }
 
 impl BackupExtent {
-    pub(super) fn of(
+    pub(super) fn new(
         found: &BackupCheck,
         address: &Address,
         status: Result<v1::ClusterStatusResponse>,

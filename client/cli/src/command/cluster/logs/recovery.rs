@@ -176,7 +176,7 @@ impl Approvals {
         let genesis = connection.client.entry(EntryIndex(logs::first(log))).await;
         let core = genesis
             .ok()
-            .and_then(|exact| v1::EntryCore::of_entry(&*exact).ok());
+            .and_then(|exact| v1::EntryCore::from_entry(&*exact).ok());
         match core.and_then(|core| core.body) {
             Some(Body::Genesis(it)) if Feature::LossEndsApprovals.is_in(it.apply_version) => {
                 Self::Ended

@@ -399,7 +399,7 @@ impl AuditReader {
 
 fn items(format: &str, events: Vec<v1::Event>) -> Vec<ImportItem> {
     let item = |event: v1::Event| ImportItem {
-        key: SourceKey::of(format, &[&event.event_id]),
+        key: SourceKey::new(format, &[&event.event_id]),
         event,
         content: Vec::new(),
         first_release: None,

@@ -59,7 +59,7 @@ pub(super) async fn run<R: ImportReader>(
     )?;
     let mut reader = R::open(
         input,
-        EventOwner::of(arguments, pseudonyms, keys.privacy.clone()),
+        EventOwner::new(arguments, pseudonyms, keys.privacy.clone()),
         maps.selection.tools,
         &progress,
     )
@@ -92,7 +92,7 @@ pub(super) async fn run<R: ImportReader>(
 
     report.read = reader.tally(0);
     report.shown = Some(shown.len() as u64);
-    report.note_history(&history);
+    report.add_history(&history);
     progress.finish_and_clear();
     err!("{}", report.table(since));
     Ok(report.judge(CommandOutput::printed().with_note(report.notes())))

@@ -83,7 +83,7 @@ impl HistoryMarker {
         }
     }
 
-    pub(super) fn note(&self) -> Option<String> {
+    pub(super) fn warning(&self) -> Option<String> {
         let count = Some(self.old_events).filter(|count| *count > 0)?;
         Some(match self.support {
             HistorySupport::Yes => {
@@ -117,7 +117,7 @@ mod tests {
             ..Default::default()
         };
         ImportItem {
-            key: SourceKey::of("test", &[&[id]]),
+            key: SourceKey::new("test", &[&[id]]),
             event,
             content: Vec::new(),
             first_release: None,
@@ -163,7 +163,7 @@ mod tests {
                 (
                     items[0].event.history,
                     marker.marked(),
-                    marker.note().unwrap(),
+                    marker.warning().unwrap(),
                 )
             })
         };

@@ -13,7 +13,7 @@ use super::arguments::{ImportArguments, SubjectMode};
 
 /// Returns the tenant's keys, which include the one that earlier imports used.
 pub(super) fn tenant_keys(arguments: &ImportArguments, connection: &Connection) -> TenantKeys {
-    let keys = TenantKeys::of_profile(&connection.profile.path)
+    let keys = TenantKeys::from_profile(&connection.profile.path)
         .with_own_directory(&arguments.lane.journals(connection));
     arguments
         .pseudonym_key
@@ -106,7 +106,7 @@ pub(super) fn commit(
 
         let mut commitment = payload.commitment().clone();
         if let (Some(Body::ActionOutcome(outcome)), Some(ContentKind::Result)) =
-            (&event.body, ContentKind::of(event, &commitment))
+            (&event.body, ContentKind::from_event(event, &commitment))
         {
             let tags = outcome
                 .accesses

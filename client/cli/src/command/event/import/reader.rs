@@ -46,7 +46,7 @@ pub(super) struct EventOwner {
 }
 
 impl EventOwner {
-    pub(super) fn of(
+    pub(super) fn new(
         arguments: &ImportArguments,
         pseudonyms: Pseudonyms,
         privacy: Option<Privacy>,

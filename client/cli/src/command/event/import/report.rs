@@ -49,9 +49,9 @@ impl ImportReport {
         }
     }
 
-    pub(super) fn note_history(&mut self, history: &HistoryMarker) {
+    pub(super) fn add_history(&mut self, history: &HistoryMarker) {
         self.history_events = history.marked();
-        self.read.notes.extend(history.note());
+        self.read.notes.extend(history.warning());
     }
 
     pub(super) fn table(&self, since: Instant) -> String {

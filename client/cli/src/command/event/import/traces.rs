@@ -155,7 +155,7 @@ impl OtlpReader {
 
 /// Returns the deduplication key of an event's source.
 fn key(mapped: &MappedEvent) -> SourceKey {
-    SourceKey::of(
+    SourceKey::new(
         "trace",
         &[&mapped.trace.0, &mapped.span.0, mapped.moment.name()],
     )
@@ -164,7 +164,7 @@ fn key(mapped: &MappedEvent) -> SourceKey {
 /// Returns the key that the first release used. It mapped traces differently, and its events must
 /// not be duplicated.
 fn first_key(mapped: &MappedEvent) -> SourceKey {
-    SourceKey::of(
+    SourceKey::new(
         "otel",
         &[&mapped.trace.0, &mapped.span.0, mapped.moment.name()],
     )

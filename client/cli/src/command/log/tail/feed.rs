@@ -125,7 +125,7 @@ impl FileExporter<'_> {
                 Ok(()) => (),
                 Err(error) if !is_transient(&error) => return Err(error),
                 Err(error) => {
-                    let kind = Exit::of(&error).name();
+                    let kind = Exit::from_error(&error).name();
                     if warned.is_none_or(|(at, last_kind)| {
                         last_kind != kind || at.elapsed() > WARNING_INTERVAL
                     }) {
@@ -287,7 +287,7 @@ fn documents(
         Err(error) if error.is_later_release() => (None, Understood::InPart),
         Err(error) => return Err(error.into()),
     };
-    let core = v1::EntryCore::of_entry(exact)?;
+    let core = v1::EntryCore::from_entry(exact)?;
     ensure!(core.index == index, "it names index {}", core.index);
 
     let leaf = LogHash::leaf(exact);
@@ -322,7 +322,7 @@ fn documents(
 /// Errors worth a retry: nodes return or catch up, witnesses cosign later, trust policies get
 /// updated. Proven misbehaviour is permanent.
 fn is_transient(error: &anyhow::Error) -> bool {
-    matches!(Exit::of(error), Exit::Unreachable | Exit::Undecided)
+    matches!(Exit::from_error(error), Exit::Unreachable | Exit::Undecided)
         || call_error(error)
             .is_some_and(|error| error.is_retryable() || error.has_reason(Reason::BeyondCheckpoint))
         || matches!(

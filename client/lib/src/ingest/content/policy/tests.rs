@@ -117,7 +117,7 @@ async fn unerasable_content_is_dropped() {
             .unwrap();
         (
             content::owners(&event.payloads[0]).count(),
-            DroppedPayload::of(&event.payloads[0]).map(|dropped| dropped.reason),
+            DroppedPayload::from_commitment(&event.payloads[0]).map(|dropped| dropped.reason),
         )
     };
     assert_eq!(commit(intent("s", OWNERS_MAX)), (OWNERS_MAX, None));

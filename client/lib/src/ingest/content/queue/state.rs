@@ -238,7 +238,7 @@ impl QueueState {
             )
     }
 
-    pub(super) fn note_quota(&mut self, head: &v1::GetCollectorHeadResponse) {
+    pub(super) fn set_quota(&mut self, head: &v1::GetCollectorHeadResponse) {
         // Nodes of the first release do not send it.
         let Some(registration) = &head.registration else {
             return;

@@ -65,7 +65,8 @@ async fn full_queue_still_takes_approval_content() {
     let directory = tempfile::tempdir().unwrap();
     let queue = open(directory.path());
     let reasons = [1, 2, 3].map(|number| {
-        DroppedPayload::of(&queue.push("a", content(number))).map(|dropped| dropped.reason)
+        DroppedPayload::from_commitment(&queue.push("a", content(number)))
+            .map(|dropped| dropped.reason)
     });
     assert_eq!(reasons, [None, None, Some(DropReason::QueueFull)]);
     for _ in 0..2 {
@@ -101,7 +102,7 @@ async fn quota_usage_survives_a_restart() {
         payload_bytes_per_hour: 1_700,
         ..Default::default()
     });
-    queue.note_quota(&v1::GetCollectorHeadResponse {
+    queue.set_quota(&v1::GetCollectorHeadResponse {
         registration,
         payload_bytes_used: 1_000,
         apply_version: 3,

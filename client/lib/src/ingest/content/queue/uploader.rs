@@ -140,7 +140,7 @@ pub(super) async fn follow_quota(queue: Arc<SharedQueue>) {
             };
             match queue.client.send(&request).await {
                 Ok(head) => {
-                    queue.state().note_quota(&head);
+                    queue.state().set_quota(&head);
                     read_at = Some(mark);
                 }
                 Err(error) => tracing::debug!(%error, "cannot read the payload quota"),

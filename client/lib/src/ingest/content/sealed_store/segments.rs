@@ -137,7 +137,7 @@ impl Segments {
                 }
                 Record::Removed => (),
                 Record::Damaged => {
-                    self.note_damage(&path);
+                    self.record_damage(&path);
                     segment.blank(offset, bytes)?;
                 }
             }
@@ -162,7 +162,7 @@ impl Segments {
                     found(id, tag, plaintext);
                 }
                 Record::Intact { .. } | Record::Removed => (),
-                Record::Damaged => self.note_damage(path),
+                Record::Damaged => self.record_damage(path),
             }
         }
         self.sync()?;
@@ -173,7 +173,7 @@ impl Segments {
         fs::remove_file(path)
     }
 
-    fn note_damage(&mut self, path: &Path) {
+    fn record_damage(&mut self, path: &Path) {
         tracing::error!(path = %path.display(), "a record is damaged or incomplete, and its content is lost");
         self.damaged_on_opening += 1;
     }

@@ -39,7 +39,6 @@ pub struct ReportedOutcome {
 
 impl ReportedOutcome {
     /// Returns whether the first attempt to deliver it is still under way.
-    #[must_use]
     pub fn is_pending(&self) -> bool {
         self.attempt.has_changed().is_ok()
     }
@@ -47,7 +46,6 @@ impl ReportedOutcome {
 
 impl Permit {
     /// Returns the verdict and its position in the log.
-    #[must_use]
     pub fn decided(&self) -> &ProposalDecision {
         &self.decided
     }
@@ -135,7 +133,6 @@ impl Permit {
     }
 
     /// Gives the permit up without an outcome, because another collector has reported that.
-    #[doc(hidden)]
     pub async fn release(mut self) -> Result<(), AppendError> {
         self.status_on_drop = None;
         self.lane.collector().await?.release(self.submission)

@@ -16,7 +16,7 @@ fn drop_reasons(logged: &[LoggedEvent]) -> Vec<Option<DropReason>> {
     logged
         .iter()
         .flat_map(|entry| &entry.event.payloads)
-        .map(|it| DroppedPayload::of(it).map(|dropped| dropped.reason))
+        .map(|it| DroppedPayload::from_commitment(it).map(|dropped| dropped.reason))
         .collect()
 }
 

@@ -249,7 +249,9 @@ async fn payment_with_an_outcome_at_each_relay_is_paid_once() {
     }
     assert_eq!(pair.log("run"), ["notes allow", "timed_out", "succeeded"]);
 
-    let radius = pair.kit.of_tenant(&["session", "blast-radius", "run"]);
+    let radius = pair
+        .kit
+        .json_for_tenant(&["session", "blast-radius", "run"]);
     assert_eq!([&radius["records"], &radius["amount_minor"]], ["2", "5000"]);
 }
 
@@ -274,7 +276,9 @@ async fn repeat_rechecks_containment_and_the_first_permission_raises_no_alarm() 
     assert_eq!(pair.report(1, "a", "succeeded").await, 200);
     assert_eq!(pair.log("run-1"), ["notes allow", "succeeded"]);
 
-    let table = pair.kit.of_tenant(&["log", "calls", "--session", "run-1"]);
+    let table = pair
+        .kit
+        .json_for_tenant(&["log", "calls", "--session", "run-1"]);
     assert_eq!(table["calls"][0]["outcome"], "succeeded");
 }
 
@@ -469,7 +473,7 @@ async fn lost_directory_is_a_gap_and_a_restart_is_none() {
 
         let pack = pair.kit.path("pack.zip");
         let export = ["audit", "--from=0", "--allow-incomplete", "--out", &pack];
-        pair.kit.of_tenant(&export);
+        pair.kit.json_for_tenant(&export);
         let mut gaps = AuditFile::read(pack.as_ref()).table("gaps", "gap|subject|count");
         gaps.retain(|gap| gap.contains("collector"));
         assert_eq!(gaps, ["events dropped|collector second|"]);

@@ -25,10 +25,10 @@ impl Site {
         let kit = Kit::start();
         kit.activate(&["proofline", "coding-agents"]);
         let map = fs::read_to_string(recording("office.toml")).unwrap();
-        Self::of(kit, &map, more)
+        Self::new(kit, &map, more)
     }
 
-    fn of(kit: Kit, map: &str, more: &str) -> Self {
+    fn new(kit: Kit, map: &str, more: &str) -> Self {
         let map = kit.write("office.toml", map);
         let lines = format!("tools = [{map:?}, \"claude-code\"]\n{more}");
         let relays = ["first", "second"].map(|name| {
@@ -231,7 +231,7 @@ async fn request_that_is_retried_on_the_other_relay_is_one_call() {
     );
 
     site.kit.publish();
-    let coverage = site.kit.of_tenant(&["review", "coverage"]);
+    let coverage = site.kit.json_for_tenant(&["review", "coverage"]);
     assert_eq!(coverage["reported_again"], "1", "{coverage}");
 }
 
@@ -303,7 +303,7 @@ async fn record_that_only_the_other_relay_has_seen_must_be_read_again() {
 
     let kit = Kit::start();
     kit.activate(&[&kit.write("shop.cedar", RULE)]);
-    let site = Site::of(kit, MAP, "");
+    let site = Site::new(kit, MAP, "");
     let call = |tool, id| json!({ "session": "s", "tool": tool, "arguments": { "id": id } });
     for (id, state) in [("1", "shipped"), ("2", "open")] {
         let record = json!({ "state": state });

@@ -207,7 +207,7 @@ async fn ticket_goes_only_to_a_guard_that_asks_for_an_allowed_call() {
     // One approval serves all tokens of its call.
     let label = "kubectl label pod web a=b";
     assert_eq!(site.begin(0, &call("s", "d", label)).await, None);
-    let pending = site.kit.of_tenant(&["approval", "list"]);
+    let pending = site.kit.json_for_tenant(&["approval", "list"]);
     site.kit
         .approve(&json!({ "index": pending["approvals"][0]["intent_index"] }));
     let ticket = site.begin(0, &call("s", "e", label)).await.unwrap();
@@ -223,7 +223,10 @@ async fn ticket_goes_only_to_a_guard_that_asks_for_an_allowed_call() {
     let shown = format!("echo \"$(proofline-guard credential vault)\" {ticket}");
     assert!(site.begin(0, &call("t", "f", &shown)).await.is_some());
     eventually("its command is stored", async || {
-        let session = site.kit.of_tenant(&["session", "show", "t"]).to_string();
+        let session = site
+            .kit
+            .json_for_tenant(&["session", "show", "t"])
+            .to_string();
         assert!(!session.contains(ticket.rsplit_once('.').unwrap().1));
         session.contains("$(proofline-guard credential vault)")
     })
@@ -241,7 +244,7 @@ impl Site {
     async fn approve(&self, session: &str, command: &str) -> (String, String) {
         let held = unattended(session, "held", command);
         assert_eq!(self.begin(0, &held).await, None);
-        let pending = self.kit.of_tenant(&["approval", "list"]);
+        let pending = self.kit.json_for_tenant(&["approval", "list"]);
         let index = pending["approvals"][0]["intent_index"].as_str().unwrap();
 
         let shown = self
@@ -367,7 +370,9 @@ async fn long_call_gets_new_tokens_and_stays_one_call() {
     assert!(later["iat"].as_u64() > first["exp"].as_u64());
 
     site.end(1, &hook).await;
-    let table = site.kit.of_tenant(&["log", "calls", "--session", "s"]);
+    let table = site
+        .kit
+        .json_for_tenant(&["log", "calls", "--session", "s"]);
     assert_eq!(
         (&table["total"], &table["calls"][0]["outcome"]),
         (&json!("1"), &json!("succeeded")),
@@ -467,7 +472,7 @@ impl Site {
         let terms = ["--spiffe-id", &admin, "--vantage", "target-observed"];
         kit.sign("alice", &[&register[..], &terms].concat());
         let import = ["event", "import", "audit", &log, "--system", "lab"];
-        kit.of_tenant(&[&import[..], &["--collector", "targets", "--key", &key]].concat());
+        kit.json_for_tenant(&[&import[..], &["--collector", "targets", "--key", &key]].concat());
     }
 }
 
@@ -489,7 +494,7 @@ async fn targets_record_is_compared_by_the_scope_and_a_deletion_by_the_steps() {
     site.import(&records);
 
     let kit = &site.kit;
-    let found = kit.of_tenant(&["review", "unasked", "--class", "all"]);
+    let found = kit.json_for_tenant(&["review", "unasked", "--class", "all"]);
     let accesses = found["accesses"].as_array().unwrap().iter();
     let classes = Value::from_iter(accesses.map(|it| json!([it["class"], it["names_resource"]])));
     assert_eq!(

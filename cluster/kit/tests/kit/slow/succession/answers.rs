@@ -18,7 +18,7 @@ use proofline_proto::{
 use proofline_testing::assert_error;
 use proofline_verifier::{
     AnswerExtent, AnswerFault, AnswerSummary, EntryKey, HtmlReport, LineageNode, Policy,
-    SpanVerifier, rfc3339_of_nanoseconds,
+    SpanVerifier, format_rfc3339,
 };
 use prost::Message as _;
 
@@ -257,7 +257,7 @@ async fn window_reads_only_overlapping_logs() {
             );
         }
     }
-    let [from, to] = [1, 2].map(|log| rfc3339_of_nanoseconds(first_of(log).1));
+    let [from, to] = [1, 2].map(|log| format_rfc3339(first_of(log).1));
     for identity in ["auditor", "tenant"] {
         let export = format!(
             "evidence export --agent agent-1 --tenant {TENANT} --from {from} --to {to} --out \

@@ -10,8 +10,9 @@ use crate::interop;
 
 impl Stamped {
     fn prove(&self, what: &[&str], out: &str) {
-        self.kit
-            .of_tenant(&[&["evidence", "prove", "--out", &self.kit.path(out)], what].concat());
+        self.kit.json_for_tenant(
+            &[&["evidence", "prove", "--out", &self.kit.path(out)], what].concat(),
+        );
     }
 
     #[track_caller]

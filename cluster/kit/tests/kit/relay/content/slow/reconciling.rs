@@ -185,7 +185,7 @@ async fn wait_for_telemetry(relayed: &RelayFixture, round: usize) {
         .await;
 }
 
-fn of_agent(logged: &[LoggedEvent], agent: &str) -> Vec<LoggedEvent> {
+fn agent_events(logged: &[LoggedEvent], agent: &str) -> Vec<LoggedEvent> {
     let is_own = |entry: &&LoggedEvent| {
         entry
             .event
@@ -289,7 +289,7 @@ async fn recordings_reconcile_in_every_order() {
     for (Replay { name, .. }, (expected_calls, expected_model_calls)) in
         replays.iter().zip(expected)
     {
-        let own = of_agent(&logged, name);
+        let own = agent_events(&logged, name);
         let model_calls = own
             .iter()
             .filter(|entry| matches!(entry.event.body, Some(Body::ModelCall(_))))
@@ -324,12 +324,12 @@ async fn recordings_reconcile_in_every_order() {
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
 
-    let of_sub_agent = of_agent(&logged, "codex-sub-agent-with-logs-together");
+    let of_sub_agent = agent_events(&logged, "codex-sub-agent-with-logs-together");
     assert_eq!(
         intents(&of_sub_agent).next().unwrap().1.verb(),
         v1::ActionVerb::Spawn
     );
-    let of_codex = of_agent(&logged, "codex-with-logs-together");
+    let of_codex = agent_events(&logged, "codex-with-logs-together");
     let review = relayed
         .kit
         .json(&[
@@ -350,7 +350,7 @@ async fn recordings_reconcile_in_every_order() {
         _ => false,
     };
     assert!(
-        of_agent(&logged, "claude-code-hooks-together")
+        agent_events(&logged, "claude-code-hooks-together")
             .iter()
             .any(changed),
         "the files that a command changed"
@@ -469,6 +469,6 @@ async fn denied_call_that_ran_raises_an_alarm() {
     });
     let (_relayed, logged) = run(&replays).await;
     for (name, expected, _) in cases {
-        assert_eq!(calls(&of_agent(&logged, name)), expected, "{name}");
+        assert_eq!(calls(&agent_events(&logged, name)), expected, "{name}");
     }
 }

@@ -118,7 +118,7 @@ impl Pair {
         responses
     }
 
-    async fn play_http(&mut self, (session, id): (&str, &str), call: &Call, model: &mut Model) {
+    async fn play_http(&mut self, session: &str, id: &str, call: &Call, model: &mut Model) {
         let [asks, waits, outcomes, late] = &call.routes;
         let request = json!({ "id": id, "session": session, "tool": call.tool, "arguments": { "table": "t" }, "timeout_ms": 30_000 });
         let mut verdict = model.ask(call.tool, false);
@@ -219,7 +219,7 @@ async fn routes_repeats_wipes_and_ends_change_no_call() {
                 let id = format!("{session}-{number}");
                 println!("{id}: {call:?}");
                 match call.way {
-                    Way::Http => pair.play_http((session, &id), call, &mut model).await,
+                    Way::Http => pair.play_http(session, &id, call, &mut model).await,
                     Way::Hook | Way::HookWithoutId => {
                         pair.play_hook(session, call, &mut model).await
                     }

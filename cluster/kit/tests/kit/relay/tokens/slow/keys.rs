@@ -95,7 +95,7 @@ async fn revoked_relay_leaves_every_copy_of_the_set() {
 
     let out = site.kit.path("www");
     site.kit
-        .of_tenant(&["access", "token-key", "list", "--out", &out]);
+        .json_for_tenant(&["access", "token-key", "list", "--out", &out]);
     for path in [KEYS, "/issuers/acme/.well-known/openid-configuration"] {
         let copy = fs::read_to_string(path.replace("/issuers/acme", &out)).unwrap();
         let (_, served) = site.relays[0]

@@ -392,7 +392,7 @@ async fn plain_id_finds_the_records_of_a_digested_credential() {
     );
     let record = json!({
         "eventID": "1",
-        "eventTime": proofline_verifier::rfc3339_of_nanoseconds(now_unix_ns()),
+        "eventTime": proofline_verifier::format_rfc3339(now_unix_ns()),
         "eventSource": "aws",
         "eventName": "GetObject",
         "resources": [{ "ARN": "arn:orders/7" }],

@@ -222,7 +222,7 @@ impl Play {
         };
         assert_eq!(found, expected, "{tool} in {session:?}");
 
-        let call = self.note_call(session, tool, verdict);
+        let call = self.add_call(session, tool, verdict);
         if matches!(verdict, Verdict::Held | Verdict::Denied) {
             self.blocked.push(Blocked {
                 session: session.clone(),
@@ -234,7 +234,7 @@ impl Play {
     }
 
     /// Adds a call to the truth, and returns its position.
-    fn note_call(&mut self, session: &Session, tool: &'static str, verdict: Verdict) -> usize {
+    fn add_call(&mut self, session: &Session, tool: &'static str, verdict: Verdict) -> usize {
         let at_ns = now_unix_ns();
         let grant = self.grants.get(&[session.tenant, session.purpose]);
         let is_granted =
@@ -317,7 +317,7 @@ impl Play {
         } else {
             Verdict::Allowed
         };
-        let call = self.note_call(&session, "send", verdict);
+        let call = self.add_call(&session, "send", verdict);
         if !is_denied || self.below(2) == 0 {
             ids.rotate_left(self.below(2));
             self.outcome(&session, &ids, is_denied.then_some(call))

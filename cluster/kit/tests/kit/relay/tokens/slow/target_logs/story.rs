@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use proofline_kit::prelude::*;
 use proofline_util::clock::now_unix_ns;
-use proofline_verifier::rfc3339_of_nanoseconds;
+use proofline_verifier::format_rfc3339;
 use serde_json::{Value, json};
 
 use super::Site;
@@ -179,7 +179,7 @@ impl Story {
         let unix_ns = now_unix_ns() | 1;
         let time = format!(
             "{:.19}.{:09}Z",
-            rfc3339_of_nanoseconds(unix_ns),
+            format_rfc3339(unix_ns),
             unix_ns % 1_000_000_000
         );
 
