@@ -158,6 +158,30 @@ impl Backup {
         segmented::update(self, client, policy, to, peer_roots, progress).await
     }
 
+    /// Reads every file, and verifies each entry, tile, signature and fact against the checkpoint
+    /// of its log.
+    ///
+    /// Without a policy, only the log keys in the backup itself authenticate those checkpoints.
+    /// `progress` is called with the number of verified entries of a log, and its total.
+    ///
+    /// # Errors
+    /// [`BackupError`] when a file exists but cannot be read.
+    pub fn check(
+        &self,
+        policy: Option<&Policy>,
+        progress: impl FnMut(u64, u64),
+    ) -> Result<BackupCheck, BackupError> {
+        match self.segments() {
+            Some(objects) => segmented::check(&**objects, policy, progress),
+            None => offline::check(
+                &self.directory,
+                self.genesis().ok().flatten(),
+                policy,
+                progress,
+            ),
+        }
+    }
+
     /// Writes the entries of a backup in segments as a [`TileArchive`], and returns their number;
     /// `None` if there is no such backup. Entries that the ledger lost go to `lost/N` in it.
     ///

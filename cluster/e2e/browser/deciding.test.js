@@ -299,9 +299,10 @@ test("a release is a file that a second person reads, signs and submits", async 
   const file = await download(page, () =>
     page.getByRole("link", { name: "Download file" }).click(),
   );
-  assert.deepEqual((await world.json(`access command show ${file}`)).signed_by, [
-    "rita",
-  ]);
+  assert.deepEqual(
+    (await world.json(`access command show ${file}`)).signed_by,
+    ["rita"],
+  );
   assert.ok((await contained()).includes("night"));
 
   const sam = await (await world.console("sam")).open();

@@ -108,7 +108,9 @@ test("open pages show a new set of rules, its expired exception and its warning"
     @id("exception/over") @risk("force-push") @tenant("acme") @expires("2026-01-02")
     permit(principal, action, resource);`,
   );
-  await proofline(`rules activate other.cedar --yes --reason trial ${REGISTRARS}`);
+  await proofline(
+    `rules activate other.cedar --yes --reason trial ${REGISTRARS}`,
+  );
   await old.waitFor({ state: "detached" });
   await shows(page.locator('tr[data-key="exception/over"]'), "expired");
   await inspect(page, "expired-exception");

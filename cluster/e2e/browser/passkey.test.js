@@ -219,7 +219,7 @@ test("a passkey approves a call, the agent continues, and the evidence names the
   );
 
   await world.sh(
-    "proofline evidence export --session pay-1 --tenant acme --purpose test --out pay-1.evidence.zip",
+    "proofline evidence export --session pay-1 --tenant acme --reason test --out pay-1.evidence.zip",
   );
   await world.sh(
     "proofline-verify pay-1.evidence.zip --policy policy.txt --report pay-1.html",
@@ -503,12 +503,12 @@ test("the registrars' command refuses an enrolment of another person, page or fi
     "noor",
   );
   await inspect(page, "signing-enrolled");
-  const good = `access operator register noor --passkey ${enrolment} --fingerprint ${fingerprint} --page ${signingPage.url} --tenant acme --subject Noor ${REGISTRARS}`;
+  const good = `access operator register noor --passkey ${enrolment} --fingerprint ${fingerprint} --page ${signingPage.url} --tenant acme --person Noor ${REGISTRARS}`;
   for (const [right, wrong, why] of [
     ["register noor", "register omar", /made for operator "noor"/],
     [fingerprint, device.fingerprint, /may have been replaced/],
     [signingPage.url, "https://sign.example.com", /the host of that page/],
-    [" --subject Noor", "", /needs --subject/],
+    [" --person Noor", "", /needs --person/],
     ["--tenant acme", "--tenant *", /named tenants/],
     ["--tenant acme", "--tenant acme --role registrar", /cannot be used with/],
     [enrolment, enrolment.slice(0, -9), /this is no enrolment/],

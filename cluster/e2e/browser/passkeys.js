@@ -99,7 +99,7 @@ export async function enrol(
     operator,
   );
   await world.sh(`proofline access operator register ${operator} --passkey ${enrolment} --fingerprint ${fingerprint} --page ${signingPage.url} \
-    --subject '${subject}' ${tenants.map((tenant) => `--tenant ${tenant}`).join(" ")} ${options} ${REGISTRARS}`);
+    --person '${subject}' ${tenants.map((tenant) => `--tenant ${tenant}`).join(" ")} ${options} ${REGISTRARS}`);
   return { ...device, fingerprint };
 }
 

@@ -84,7 +84,7 @@ def use_passkey() -> None:
     enrolment = passkey_pb2.RegisterPasskey(operator_id="dana", passkey=passkey)
     fingerprint = hashlib.sha256(passkey.SerializeToString()).hexdigest()[:24]
     run(
-        f"proofline access operator register dana --subject 00u7 {REGISTRARS}"
+        f"proofline access operator register dana --person 00u7 {REGISTRARS}"
         f" --passkey passkey:{base64url(enrolment.SerializeToString())}"
         f" --fingerprint {fingerprint} --page {passkey.page_origin}"
     )

@@ -70,14 +70,7 @@ impl Gateway {
         let mut export = self.proofline("admin");
         run(export
             .args([
-                "evidence",
-                "export",
-                "--tenant",
-                TENANT,
-                "--purpose",
-                "matter 7",
-                "--out",
-                &file,
+                "evidence", "export", "--tenant", TENANT, "--reason", "matter 7", "--out", &file,
             ])
             .args(question));
         std::fs::copy(

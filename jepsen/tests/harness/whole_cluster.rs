@@ -136,7 +136,7 @@ impl Site {
 
     fn erase(&mut self, subject: &str) {
         self.alice(&format!(
-            "proofline payload erase --tenant acme --issuer {ISSUER} --subject {subject} --ground \
+            "proofline payload erase --tenant acme --issuer {ISSUER} --person {subject} --ground \
              request --sign-to {subject}.command"
         ));
         self.machines.run(

@@ -205,7 +205,7 @@ impl Years {
             })
         });
         let export = format!(
-            "proofline evidence export --tenant acme --session years --purpose review --out {file}"
+            "proofline evidence export --tenant acme --session years --reason review --out {file}"
         );
         let said = self.machines.attempt("ann", &export).1;
         assert!(
@@ -333,7 +333,7 @@ fn nodes_change(years: &mut Years) {
     }
     years.machines.run(
         "ann",
-        "proofline evidence export --tenant acme --session years --purpose review --out \
+        "proofline evidence export --tenant acme --session years --reason review --out \
          replaced.zip",
     );
     years

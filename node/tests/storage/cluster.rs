@@ -88,8 +88,7 @@ struct TestPeerService {
 /// Counts the append calls that a node received.
 #[derive(Default)]
 struct AppendCounters {
-    /// Behave like the first release.
-    knows_no_streams: AtomicBool,
+    is_of_release_4: AtomicBool,
     streams: AtomicUsize,
     calls: AtomicUsize,
 }
@@ -146,9 +145,6 @@ impl Peer for TestPeerService {
         request: Request<Streaming<message::AppendEntriesRequest>>,
     ) -> Result<Response<Self::AppendStreamStream>, Status> {
         self.appends.streams.fetch_add(1, Ordering::SeqCst);
-        if self.appends.knows_no_streams.load(Ordering::SeqCst) {
-            return Err(Status::unimplemented(""));
-        }
         let (raft, origin) = (self.raft.clone(), Arc::clone(&self.origin));
         let answers = request
             .into_inner()
@@ -232,6 +228,14 @@ impl Peer for TestPeerService {
         // As in release 0.6.0, no other response names the directory.
         Ok(Response::new(message::GetStatusResponse {
             directory: self.directory.clone(),
+            status: Some(v1::NodeStatus {
+                apply_version_known: if self.appends.is_of_release_4.load(Ordering::SeqCst) {
+                    4
+                } else {
+                    6
+                },
+                ..Default::default()
+            }),
             ..Default::default()
         }))
     }
@@ -296,7 +300,7 @@ impl Peer for TestPeerService {
         &self,
         _: Request<proofline_proto::peer::GetArrivalsRequest>,
     ) -> Result<Response<proofline_proto::peer::GetArrivalsResponse>, Status> {
-        Err(Status::unimplemented("not in this test"))
+        Ok(Response::new(Default::default()))
     }
 
     async fn prepare_log(
@@ -549,27 +553,31 @@ async fn append<'a>(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn appends_share_one_stream_if_supported() {
-    for (knows_no_streams, begun) in [(false, (1, 0)), (true, (1, 5))] {
-        let node = Node::start(2).await;
-        node.appends
-            .knows_no_streams
-            .store(knows_no_streams, Ordering::SeqCst);
-        let root = tempfile::tempdir().unwrap();
-        let mut connection = network(root.path(), 1)
-            .new_client(node.id, &node.member)
-            .await;
+async fn appends_share_one_stream() {
+    let node = Node::start(2).await;
+    let root = tempfile::tempdir().unwrap();
+    let mut connection = network(root.path(), 1)
+        .new_client(node.id, &node.member)
+        .await;
 
-        if knows_no_streams {
-            assert_eq!(append(&mut connection, 0..5).await.next().await, Some(None));
-        }
-        let results: Vec<_> = append(&mut connection, 0..5).await.collect().await;
-        assert_eq!(
-            results,
-            [0, 1, 2, 3, 4].map(|index| Some(Ok(Some(log_id(1, index)))))
-        );
-        assert_eq!(node.appends.begun(), begun);
-    }
+    let results: Vec<_> = append(&mut connection, 0..5).await.collect().await;
+    assert_eq!(
+        results,
+        [0, 1, 2, 3, 4].map(|index| Some(Ok(Some(log_id(1, index)))))
+    );
+    assert_eq!(node.appends.begun(), (1, 0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_of_release_4_acknowledges_nothing() {
+    let node = Node::start(2).await;
+    node.appends.is_of_release_4.store(true, Ordering::SeqCst);
+    let root = tempfile::tempdir().unwrap();
+    let mut connection = network(root.path(), 1)
+        .new_client(node.id, &node.member)
+        .await;
+
+    assert_eq!(append(&mut connection, 0..5).await.next().await, Some(None));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

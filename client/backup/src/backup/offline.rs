@@ -1,10 +1,10 @@
-//! Verifies a whole backup offline, without modifying it.
+//! Verifies a whole backup in tiles offline, without modifying it.
 
 use proofline_proto::{logs, v1};
 use proofline_verifier::{Checkpoint, Policy, TreeHash as _};
 
 use super::{
-    Backup, BackupCheck, BackupError,
+    BackupCheck, BackupError,
     directory::{Directory, GENESIS, archive_path},
     head::{self, StoredHead, checkpoint_path, signed_checkpoint},
     inventory::{Inventory, InventoryState},
@@ -30,61 +30,48 @@ fn bad(path: String) -> CheckFailure {
     CheckFailure::Files(vec![path])
 }
 
-impl Backup {
-    /// Reads every file, and verifies each entry, tile, signature and fact against the checkpoint
-    /// of its log.
-    ///
-    /// Without a policy, only the log keys in the backup itself authenticate those checkpoints.
-    /// `progress` is called with the number of verified entries of a log, and its total.
-    ///
-    /// # Errors
-    /// [`BackupError`] when a file exists but cannot be read.
-    pub fn check(
-        &self,
-        policy: Option<&Policy>,
-        mut progress: impl FnMut(u64, u64),
-    ) -> Result<BackupCheck, BackupError> {
-        if let Some(objects) = self.segments() {
-            return super::segmented::check(&**objects, policy, progress);
-        }
+/// See [`super::Backup::check`].
+pub(super) fn check(
+    directory: &Directory,
+    genesis: Option<v1::Genesis>,
+    policy: Option<&Policy>,
+    mut progress: impl FnMut(u64, u64),
+) -> Result<BackupCheck, BackupError> {
+    let mut found = BackupCheck::default();
+    let known = policy
+        .zip(genesis)
+        .and_then(|(policy, genesis)| policy.newest_log(&genesis.origin));
+    let newest = directory.newest_log()?.max(known.unwrap_or(0));
 
-        let directory = &self.directory;
-        let mut found = BackupCheck::default();
-        let known = policy
-            .zip(self.genesis().ok().flatten())
-            .and_then(|(policy, genesis)| policy.newest_log(&genesis.origin));
-        let newest = directory.newest_log()?.max(known.unwrap_or(0));
-
-        // From the newest log back, because each genesis vouches for the end of the log before it.
-        let mut end = None;
-        for log in (0..=newest).rev() {
-            match check_log(directory, log, end.take().as_deref(), &mut progress) {
-                Ok(intact) => {
-                    let untrusted =
-                        policy.and_then(|policy| policy.verify_checkpoint(&intact.note).err());
-                    found.untrusted = untrusted
-                        .map(|error| (log, error))
-                        .or(found.untrusted.take());
-                    found.checkpoints.insert(0, intact.checkpoint);
-                    found.files += intact.files;
-                    found.first_later_entry = intact.first_later.or(found.first_later_entry);
-                    end = intact.genesis.predecessor;
-                }
-                Err(CheckFailure::Files(paths)) => {
-                    for path in paths {
-                        if directory.size(&path)?.is_some() {
-                            found.damaged.push(path)
-                        } else {
-                            found.missing.push(path)
-                        }
+    // From the newest log back, because each genesis vouches for the end of the log before it.
+    let mut end = None;
+    for log in (0..=newest).rev() {
+        match check_log(directory, log, end.take().as_deref(), &mut progress) {
+            Ok(intact) => {
+                let untrusted =
+                    policy.and_then(|policy| policy.verify_checkpoint(&intact.note).err());
+                found.untrusted = untrusted
+                    .map(|error| (log, error))
+                    .or(found.untrusted.take());
+                found.checkpoints.insert(0, intact.checkpoint);
+                found.files += intact.files;
+                found.first_later_entry = intact.first_later.or(found.first_later_entry);
+                end = intact.genesis.predecessor;
+            }
+            Err(CheckFailure::Files(paths)) => {
+                for path in paths {
+                    if directory.size(&path)?.is_some() {
+                        found.damaged.push(path)
+                    } else {
+                        found.missing.push(path)
                     }
                 }
-                Err(CheckFailure::Error(error)) => return Err(error),
             }
+            Err(CheckFailure::Error(error)) => return Err(error),
         }
-
-        Ok(found)
     }
+
+    Ok(found)
 }
 
 /// Returns the damaged and missing files of a log.

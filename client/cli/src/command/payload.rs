@@ -159,7 +159,7 @@ fn commit(arguments: &CommitArguments) -> Result<CommandOutput> {
     let mut commitment = commit_to(&arguments.name, &arguments.media_type, &salt, &content);
     if let Some(subject) = &arguments.subject {
         if !subject.contains(' ') {
-            return Err(UsageError("--subject needs the issuer, a space, and the subject").into());
+            return Err(UsageError("--person needs the issuer, a space, and the subject").into());
         }
         commitment.key_ref = format!("subject:{subject}");
     }

@@ -4,7 +4,6 @@ use super::{
     access::{AccessCommand, role::RoleCommand},
     lineage::LineageArguments,
     log::LogCommand,
-    session::SessionCommand,
     *,
 };
 use crate::arguments::SignerFile;
@@ -66,7 +65,7 @@ fn every_leaf_command_has_an_example() {
 #[test]
 fn signer_is_an_operator_with_a_file() {
     let arguments = parse(
-        "proofline role grant spiffe://a/b auditor --tenant acme --signer alice=keys/a=1.pem",
+        "proofline access role grant spiffe://a/b auditor --tenant acme --signer alice=keys/a=1.pem",
     )
     .unwrap();
     let Command::Access(AccessCommand::Role(RoleCommand::Grant(grant))) = arguments.command else {
@@ -82,7 +81,7 @@ fn signer_is_an_operator_with_a_file() {
     for wrong in ["alice", "=file", "alice="] {
         assert_error(
             parse(&format!(
-                "proofline role grant spiffe://a/b auditor --tenant acme --signer {wrong}"
+                "proofline access role grant spiffe://a/b auditor --tenant acme --signer {wrong}"
             )),
             "expected OPERATOR=KEYFILE",
         );
@@ -90,42 +89,26 @@ fn signer_is_an_operator_with_a_file() {
 }
 
 #[test]
-fn blast_radius_takes_session_in_both_forms() {
-    for typed in [
-        "proofline blast-radius run-42 --tenant t",
-        "proofline blast-radius --session run-42 --tenant t",
-    ] {
-        let Command::Session(SessionCommand::BlastRadius(arguments)) =
-            parse(typed).unwrap().command
-        else {
-            panic!("another command")
-        };
-        assert_eq!(arguments.keys().session, ["run-42"], "{typed}");
-    }
-}
-
-#[test]
 fn invalid_argument_combinations_fail() {
     for wrong in [
-        "proofline prove --out f",
-        "proofline prove --index 1 --session s --tenant t --out f",
-        "proofline prove --index 1 --position 2 --out f",
-        "proofline verify",
-        "proofline verify f --consistency-proof p",
-        "proofline collector register c --spiffe-id s --tenant t --signer a=b",
-        "proofline collector register c --key k --public-key 00 --spiffe-id s --tenant t --signer \
+        "proofline evidence prove --out f",
+        "proofline evidence prove --index 1 --session s --tenant t --out f",
+        "proofline evidence prove --index 1 --position 2 --out f",
+        "proofline evidence verify",
+        "proofline evidence verify f --consistency-proof p",
+        "proofline access collector register c --spiffe-id s --tenant t --signer a=b",
+        "proofline access collector register c --key k --public-key 00 --spiffe-id s --tenant t --signer \
          a=b",
-        "proofline collector register c --public-key 00 --spiffe-id s --tenant t --signer a=b",
-        "proofline append - --collector c --key k --lane 64",
-        "proofline blast-radius --tenant t",
-        "proofline blast-radius s --session s --tenant t",
+        "proofline access collector register c --public-key 00 --spiffe-id s --tenant t --signer a=b",
+        "proofline event append - --collector c --key k --lane 64",
+        "proofline session blast-radius --tenant t",
     ] {
         assert_error(
             parse(wrong),
             "invalid value|cannot be used with|were not provided",
         );
     }
-    parse("proofline prove --session s --tenant t --position 2 --out f").unwrap();
+    parse("proofline evidence prove --session s --tenant t --position 2 --out f").unwrap();
 }
 
 /// The lines of a help text that call this program, in words, without what a shell does with them.
@@ -195,7 +178,7 @@ fn help_lists_few_commands() {
 #[test]
 fn log_query_is_lineage_of_depth_zero() {
     let options =
-        "--agent a --resource r --tenant t --from 3 --to 9 --purpose p --verdict deny --format csv";
+        "--agent a --resource r --tenant t --from 3 --to 9 --reason p --verdict deny --format csv";
     let Command::Log(LogCommand::Query(query)) = parse(&format!("proofline log query {options}"))
         .unwrap()
         .command

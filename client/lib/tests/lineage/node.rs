@@ -100,7 +100,7 @@ impl Audit for Node {
         &self,
         _: Request<v1::ListAttestationsRequest>,
     ) -> Answer<v1::ListAttestationsResponse> {
-        nothing()
+        Ok(Response::new(v1::ListAttestationsResponse::default()))
     }
 
     async fn get_entry(

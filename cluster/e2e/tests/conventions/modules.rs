@@ -21,7 +21,7 @@ const LEDGER_LAYERS: &[&[&str]] = &[
     &["apply"],
     &["reads"],
     &["succession"],
-    &["offline", "renamed"],
+    &["offline"],
 ];
 
 /// The modules of the relay in layers, lowest first.

@@ -213,6 +213,7 @@ const EDGES: &[(&str, &[&str], &[&str])] = &[
             "proofline-client",
             "proofline-connect",
             "proofline-console",
+            "proofline-format",
             "proofline-forms",
             "proofline-joining",
             "proofline-ledger",

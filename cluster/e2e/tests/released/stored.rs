@@ -39,7 +39,7 @@ const QUESTIONS_V0_1: [&str; 27] = [
     "review unresolved",
     "payload retention show",
     "rules show",
-    "payload status --subject 00u9 --issuer https://idp.acme.example",
+    "payload status --person 00u9 --issuer https://idp.acme.example",
     "log tail --from 0 --once",
     "evidence replay",
     "session show run-42",
@@ -220,7 +220,7 @@ fn append(program: &Path, release: &Release, plan: &Plan, session: &str) -> Valu
     });
     fs::write(&file, event.to_string()).unwrap();
     let mut command = Command::new(program);
-    command.arg("append").arg(&file).args([
+    command.args(["event", "append"]).arg(&file).args([
         "--collector",
         "gateway",
         "--tenant",

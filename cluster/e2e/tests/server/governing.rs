@@ -86,6 +86,7 @@ impl<'a> TwoPersons<'a> {
         proofline(&[
             "--profile",
             text(&self.profile()),
+            "access",
             "command",
             "submit",
             text(&self.file),

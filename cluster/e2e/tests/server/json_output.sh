@@ -116,7 +116,7 @@ EXIT=4 run agent purpose propose support
 run agent tool draft - <<<'{"tools": [{"name": "get"}]}'
 
 # Other ways in
-propose=(event propose "${gateway[@]}" --agent support --subject dana --issuer "$issuer" --within 30)
+propose=(event propose "${gateway[@]}" --agent support --person dana --issuer "$issuer" --within 30)
 run "${propose[@]}" --session asked --tool get
 run event outcome "$(field permit)" succeeded --collector gateway --key gateway.key.pem
 EXIT=6 run "${propose[@]}" --session main --tool get
@@ -150,7 +150,7 @@ run access collector head gateway
 run access role grant spiffe://ledger.example/person/gone auditor --tenant acme "${alice[@]}"
 run access remove gone --reason left "${alice[@]}"
 run payload retention show
-run payload status --issuer "$issuer" --subject dana
+run payload status --issuer "$issuer" --person dana
 run payload get "$pending" --out read.json
 run payload status --entry "$pending"
 run search amount --results

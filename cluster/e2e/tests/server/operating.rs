@@ -52,7 +52,14 @@ async fn resubmitted_command_is_proven_without_role() {
         let node = world.node(place).client.to_string();
         let again = world.run(
             "clerk",
-            &["--node", &node, "command", "submit", "grant.command"],
+            &[
+                "--node",
+                &node,
+                "access",
+                "command",
+                "submit",
+                "grant.command",
+            ],
         );
         expect(&again, DONE, committed);
     }

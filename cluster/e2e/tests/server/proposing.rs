@@ -222,7 +222,7 @@ async fn approval_shows_and_allows_exactly_one_call() {
             &asked,
             "--out",
             seen.to_str().unwrap(),
-            "--purpose",
+            "--reason",
             "approval",
         ]);
         assert_eq!(fs::read_to_string(seen).unwrap(), refund.arguments);
@@ -363,7 +363,7 @@ async fn another_process_can_report_by_permit() {
             "run-44",
             "--agent",
             "billing-01",
-            "--subject",
+            "--person",
             "00u1",
             "--tool",
             tool,

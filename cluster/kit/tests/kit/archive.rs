@@ -49,7 +49,14 @@ impl Auditor {
         let profile = self.kit.plan().profile("auditor");
         self.run(
             "proofline",
-            &["--profile", profile.to_str().unwrap(), "archive", "archive"],
+            &[
+                "--profile",
+                profile.to_str().unwrap(),
+                "evidence",
+                "archive",
+                "export",
+                "archive",
+            ],
         )
     }
 
@@ -86,6 +93,7 @@ async fn receipt_needs_a_checkpoint_to_be_proven() {
         &[
             "--profile",
             profile.to_str().unwrap(),
+            "evidence",
             "prove",
             "--receipt",
             "7",

@@ -177,7 +177,7 @@ async fn alert_to_evidence_takes_eight_commands() {
         json!(["crm://night-helper/mail", "crm://night/export"])
     );
     rita.types(
-        "evidence export --session night --direction down --purpose inc-901 --out \
+        "evidence export --session night --direction down --reason inc-901 --out \
          night.evidence.zip --allow-incomplete",
     );
 

@@ -411,13 +411,7 @@ async fn cli_proves_erasure_end_to_end() {
         &kit,
         "auditor",
         &[
-            "payload",
-            "get",
-            &index,
-            "--out",
-            "got.txt",
-            "--purpose",
-            "case-7",
+            "payload", "get", &index, "--out", "got.txt", "--reason", "case-7",
         ],
     );
     assert!(code == 0, "{said}");
@@ -433,7 +427,7 @@ async fn cli_proves_erasure_end_to_end() {
         "erase",
         "--tenant",
         TENANT,
-        "--subject",
+        "--person",
         "u-1",
         "--ground",
         "request 7",
@@ -464,7 +458,7 @@ async fn cli_proves_erasure_end_to_end() {
     let (code, said) = proofline(
         &kit,
         "auditor",
-        &["payload", "status", "--tenant", TENANT, "--subject", "u-1"],
+        &["payload", "status", "--tenant", TENANT, "--person", "u-1"],
     );
     assert!(
         code == 0

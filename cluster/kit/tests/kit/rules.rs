@@ -395,8 +395,8 @@ async fn changed_tool_drifts_until_accepted() {
     let signer = kit.signer("alice");
     let pin = |how: &str, digest: &str| {
         kit.json(&[
-            "tool", how, "books", digest, "--tenant", TENANT, "--reason", "reviewed", "--signer",
-            &signer,
+            "agent", "tool", how, "books", digest, "--tenant", TENANT, "--reason", "reviewed",
+            "--signer", &signer,
         ]);
     };
     pin("accept", newest);

@@ -156,7 +156,7 @@ pub(super) async fn run(
                     ensure!(
                         !subject.is_empty(),
                         UsageError(
-                            "a passkey needs --subject, so that nobody approves their own agent's \
+                            "a passkey needs --person, so that nobody approves their own agent's \
                              call"
                         )
                     );
@@ -270,7 +270,7 @@ pub(crate) fn clear_subject_warning(operator: &v1::OperatorKey) -> Option<String
         format!(
             "warning: the log has the address of operator {} in clear, while events have its \
              pseudonym, so the ledger cannot stop them from approving their own calls. Register \
-             them again with `proofline access operator register --subject ADDRESS --tenant \
+             them again with `proofline access operator register --person ADDRESS --tenant \
              TENANT`",
             proofline_verifier::escape(&operator.operator_id)
         )

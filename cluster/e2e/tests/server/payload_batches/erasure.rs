@@ -63,7 +63,7 @@ async fn erasures_reach_all_nodes_and_are_proven() {
 
     world.cluster.kill(2).unwrap();
     let targets = [
-        "--subject customer-7".to_owned(),
+        "--person customer-7".to_owned(),
         format!("--entry {}", uploads[1].index),
         "--session t".to_owned(),
     ];

@@ -149,7 +149,7 @@ async fn stopped_call_that_ran_is_recorded_once() {
             "run-1",
             "--agent",
             "agent-1",
-            "--subject",
+            "--person",
             "you",
             "--tool",
             "export",

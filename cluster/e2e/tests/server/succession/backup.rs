@@ -102,7 +102,7 @@ async fn damaged_backup_is_refused_then_repaired() {
     expect(
         &world.typed(
             "auditor",
-            &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip"),
+            &format!("evidence export --tenant {TENANT} --session s --reason case-7 --out s.zip"),
         ),
         4,
         "incomplete",

@@ -71,7 +71,7 @@ async fn archived_log_payloads_stay_and_are_erasable() {
     let erased = world.typed(
         "admin",
         &format!(
-            "payload erase --tenant {TENANT} --subject u-1 --ground asked {REGISTRARS} --output \
+            "payload erase --tenant {TENANT} --person u-1 --ground asked {REGISTRARS} --output \
              json"
         ),
     );

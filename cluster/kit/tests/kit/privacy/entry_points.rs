@@ -285,7 +285,7 @@ mod slow {
         );
         ledger.sh(&import);
         ledger.sh(
-        "proofline event propose $gateway --session run --agent coder --subject dana --tool Bash \
+        "proofline event propose $gateway --session run --agent coder --person dana --tool Bash \
          --arguments @arguments.json --tools claude-code -- true",
     );
 
@@ -321,7 +321,7 @@ mod slow {
         for case in cases() {
             ledger.write("arguments.json", case["arguments"].to_string());
             ledger.sh(&format!(
-            "proofline event propose $gateway --session run --agent coder --subject {DANA} --tool \
+            "proofline event propose $gateway --session run --agent coder --person {DANA} --tool \
              {} --arguments @arguments.json --tools claude-code --tools map.toml -- true",
             case["tool"]
         ));

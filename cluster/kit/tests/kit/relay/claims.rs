@@ -277,7 +277,7 @@ async fn erasure_and_query_name_the_subject_under_other_issuers() {
     let principal = format!("{ISSUER} 00u1");
     let query = company
         .kit
-        .text(&["lineage", "--principal", &principal, "--tenant", TENANT]);
+        .text(&["lineage", "--person", &principal, "--tenant", TENANT]);
     assert!(
         query.contains("the same subject as 00u1 without an issuer"),
         "{query}"
@@ -286,14 +286,7 @@ async fn erasure_and_query_name_the_subject_under_other_issuers() {
     let erase = |issuer: &str| {
         let signers = ["alice", "bob"].map(|name| company.kit.signer(name));
         let person = [
-            "payload",
-            "erase",
-            "--issuer",
-            issuer,
-            "--subject",
-            "00u1",
-            "--tenant",
-            TENANT,
+            "payload", "erase", "--issuer", issuer, "--person", "00u1", "--tenant", TENANT,
         ];
         let signed = [
             "--ground",

@@ -171,7 +171,7 @@ async fn erased_text_vouches_for_nothing() {
             &[
                 "payload",
                 "erase",
-                "--subject",
+                "--person",
                 "dana@acme.example",
                 "--ground",
                 "a request",

@@ -11,8 +11,8 @@ fn second_tenant(kit: &Kit, token: &str) -> String {
     let (key, id) = (kit.path("globex.key.pem"), spiffe("globex"));
     kit.text(&["access", "keys", "generate", &key]);
     for line in [
-        format!("access collector register relay --key {key} --spiffe-id {id}"),
-        format!("access role grant {id} collector"),
+        format!("collector register relay --key {key} --spiffe-id {id}"),
+        format!("role grant {id} collector"),
     ] {
         let line = format!(
             "access {line} --tenant globex --signer {}",

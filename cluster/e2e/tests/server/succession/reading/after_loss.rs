@@ -95,7 +95,7 @@ async fn shorter_history_needs_a_loss_notice() {
 
     for line in [
         "checkpoint",
-        "entry 1",
+        "log show 1",
         "lineage --session s TENANT",
         "log tail --once",
         "evidence archive export tiles",
@@ -326,7 +326,7 @@ async fn survivor_answers_fully_unserved_log_fails() {
         "nobody serves log 0",
     );
     assert!(!listed.contains("has no sessions"), "{listed}");
-    for line in ["session show s TENANT", "entry 1", "replay"] {
+    for line in ["session show s TENANT", "log show 1", "evidence replay"] {
         assert!(audit(&world, line, UNDECIDED, "LOG_NOT_HERE").contains("after 1 attempt"));
     }
 

@@ -19,14 +19,14 @@ async fn address_is_found_and_erased_under_every_key() {
     ledger.sh("proofline access keys tenant --rotate $alice");
     prompt("second");
     let found = ledger.sh(&format!(
-        "proofline lineage --principal '{ISSUER} {DANA}' --depth 0 --purpose 'asked by {DANA}' \
+        "proofline lineage --person '{ISSUER} {DANA}' --depth 0 --reason 'asked by {DANA}' \
          --format csv"
     ));
     assert!(
         found.contains("first") && found.contains("second"),
         "{found}"
     );
-    let person = format!("--issuer {ISSUER} --subject {DANA}");
+    let person = format!("--issuer {ISSUER} --person {DANA}");
     assert!(
         ledger
             .sh(&format!("proofline payload status {person}"))
@@ -50,7 +50,7 @@ async fn address_is_found_and_erased_under_every_key() {
             .contains("erased at index")
     );
     ledger.sh(&format!(
-        "proofline evidence export --principal '{ISSUER} {DANA}' --purpose {DANA} --out dana.zip"
+        "proofline evidence export --person '{ISSUER} {DANA}' --reason {DANA} --out dana.zip"
     ));
     assert!(!ledger.log().await.contains(DANA));
 }
@@ -101,7 +101,7 @@ async fn operator_commands_accept_the_address() {
 #[tokio::test]
 async fn without_a_key_only_cleartext_is_found() {
     let ledger = Ledger::without_leader_check();
-    let lineage = format!("proofline lineage --principal '{ISSUER} {DANA}' --depth 0 --format csv");
+    let lineage = format!("proofline lineage --person '{ISSUER} {DANA}' --depth 0 --format csv");
     assert!(
         ledger
             .refused(&lineage)
@@ -143,7 +143,7 @@ fn self_approval_fails_under_either_spelling() {
     );
     ledger.sh(&format!(
         "proofline access keys generate dana.key.pem
-        proofline access operator register dana --key dana.key.pem --role responder --subject {DANA} $registrars"
+        proofline access operator register dana --key dana.key.pem --role responder --person {DANA} $registrars"
     ));
     let grant = |index: &str| {
         format!("proofline approval grant {index} --reason fine --signer dana=dana.key.pem")
@@ -177,7 +177,7 @@ fn rules_check_refuses_addresses() {
     let expected =
         json!([{ "line": 2, "address": DANA }, { "line": 2, "address": "*@evil.example" }]);
     ledger.sh(&format!(
-        "proofline event propose $gateway --session s --agent a --subject {DANA} --tool t"
+        "proofline event propose $gateway --session s --agent a --person {DANA} --tool t"
     ));
     let (succeeded, output, errors) = ledger.try_sh("proofline -o json rules check rules.cedar");
     let document: serde_json::Value = serde_json::from_str(&output).unwrap();

@@ -77,7 +77,7 @@ async fn content_is_shown_in_order_as_one_access() {
     ledger.append(&dropped, "");
     dropped["payloads"] = json!([{ "name": ARGUMENTS, "algorithm": "blake3_keyed", "digest": hex::encode([8; 32]), "size_bytes": 5 }]);
     ledger.append(&dropped, "");
-    let shown = ledger.sh("proofline session show run --purpose case-4711");
+    let shown = ledger.sh("proofline session show run --reason case-4711");
     let expected = [
         "48,112 records, 900,000 minor units paid",
         "│ Export them",

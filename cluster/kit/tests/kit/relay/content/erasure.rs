@@ -65,7 +65,7 @@ async fn erasing_the_initiator_leaves_no_copy() {
         "{readable}"
     );
 
-    relayed.erase(&["--subject", "you"]);
+    relayed.erase(&["--person", "you"]);
     assert_eq!(relayed.readable().await, [""; 0]);
     assert_eq!(relayed.files_with("quince"), [""; 0]);
     assert!(
@@ -106,7 +106,7 @@ async fn erasing_an_owner_erases_call_and_result() {
             .await;
     }
     assert_eq!(relayed.readable().await.len(), 4);
-    relayed.erase(&["--subject", "dana@acme.example"]);
+    relayed.erase(&["--person", "dana@acme.example"]);
     assert_eq!(
         relayed.readable().await,
         [r#"{"email":"kim@acme.example"}"#, "file of kim"]
@@ -119,6 +119,6 @@ async fn erasing_an_owner_erases_call_and_result() {
         .concat(),
         [""; 0]
     );
-    relayed.erase(&["--subject", "you"]);
+    relayed.erase(&["--person", "you"]);
     assert_eq!(relayed.readable().await, [""; 0]);
 }

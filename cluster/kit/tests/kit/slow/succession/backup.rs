@@ -77,7 +77,7 @@ async fn erasure_reaches_old_backup_copies() {
     expect(
         &kit.typed(
             "admin",
-            &format!("payload erase --tenant {TENANT} --subject u-1 --ground asked {REGISTRARS}"),
+            &format!("payload erase --tenant {TENANT} --person u-1 --ground asked {REGISTRARS}"),
         ),
         0,
         "",

@@ -165,7 +165,7 @@ async fn cold_objects_keep_nothing_new_out() {
     assert!(bucket.state().read.is_disjoint(&old));
 
     // An erasure needs the old entries, so it must wait for them.
-    let erase = format!("payload erase --tenant {TENANT} --subject u-1 --ground asked");
+    let erase = format!("payload erase --tenant {TENANT} --person u-1 --ground asked");
     expect(&kit.typed("admin", &format!("{erase} {REGISTRARS}")), 0, "");
     upload(b"second").await;
     old.extend(["genesis.bin", "payloads/progress"].map(str::to_owned));

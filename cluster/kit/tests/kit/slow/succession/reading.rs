@@ -326,7 +326,7 @@ async fn old_log_evidence_proves_a_later_erasure() {
     expect(
         &kit.typed(
             "admin",
-            &format!("payload erase --subject u-1 --tenant {TENANT} --ground asked {REGISTRARS}"),
+            &format!("payload erase --person u-1 --tenant {TENANT} --ground asked {REGISTRARS}"),
         ),
         DONE,
         "",

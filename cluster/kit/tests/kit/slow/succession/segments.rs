@@ -442,7 +442,7 @@ mod acceptance {
             audit(&kit, &line, 1, "is versioned or locked");
         }
 
-        let erase = format!("payload erase --tenant {TENANT} --subject u-1 --ground asked");
+        let erase = format!("payload erase --tenant {TENANT} --person u-1 --ground asked");
         expect(&kit.typed("admin", &format!("{erase} {REGISTRARS}")), 0, "");
         let line =
             format!("cluster backup {entries} --payloads --keys keys --payloads-to {sealed}");

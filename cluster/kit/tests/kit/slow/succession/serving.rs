@@ -148,7 +148,7 @@ async fn archive_readers_are_authorized_and_logged() {
     ];
 
     let export =
-        format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip");
+        format!("evidence export --tenant {TENANT} --session s --reason case-7 --out s.zip");
     expect(&kit.typed("tenant", &export), 0, "");
     expect(
         &kit.typed("tenant", "evidence verify s.zip --policy all.policy"),
@@ -188,7 +188,7 @@ async fn tile_evidence_reports_missing_signatures() {
     ];
     kit.typed(
         "tenant",
-        &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip"),
+        &format!("evidence export --tenant {TENANT} --session s --reason case-7 --out s.zip"),
     );
     expect(
         &kit.typed("tenant", "evidence verify s.zip --policy all.policy"),
@@ -225,7 +225,7 @@ async fn readers_get_signatures_from_backup_server() {
     expect(
         &kit.typed(
             "tenant",
-            &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip"),
+            &format!("evidence export --tenant {TENANT} --session s --reason case-7 --out s.zip"),
         ),
         0,
         "",

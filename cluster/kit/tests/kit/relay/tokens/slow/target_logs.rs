@@ -232,10 +232,7 @@ async fn exhaustive_lineage_links_person_and_record_offline() {
     let kit = &story.site.kit;
     let with_derived = &json(kit, "review unasked --class after-denial")["accesses"];
 
-    let down = text(
-        kit,
-        "lineage --principal 00u1 --direction down --output json",
-    );
+    let down = text(kit, "lineage --person 00u1 --direction down --output json");
     for session in column(with_derived, "session_id") {
         let up = text(
             kit,
@@ -257,7 +254,7 @@ async fn exhaustive_lineage_links_person_and_record_offline() {
 
     text(
         kit,
-        "evidence export --principal 00u1 --direction down --out ./down.evidence.zip",
+        "evidence export --person 00u1 --direction down --out ./down.evidence.zip",
     );
     assert_verifies(kit, "verify_evidence.py", "down.evidence.zip", "complete");
 }
