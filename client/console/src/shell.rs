@@ -42,12 +42,13 @@ impl CommandLine {
         self
     }
 
-    /// Adds the fields that have the names of options.
+    /// Adds the fields that have the names of options. Addresses call a person `principal`.
     pub(crate) fn options(self, names: &[&'static str], from: &QueryParams) -> Self {
         names.iter().fold(self, |line, name| {
+            let option = if *name == "principal" { "person" } else { name };
             from.all(name)
                 .into_iter()
-                .fold(line, |line, value| line.option(name, value))
+                .fold(line, |line, value| line.option(option, value))
         })
     }
 }

@@ -3,7 +3,7 @@
  * as a digest of what JSON loses.
  */
 
-import { createHash, randomUUID } from "node:crypto";
+import { createHash } from "node:crypto";
 import { types } from "node:util";
 
 import { builtInClass, digest, isWellFormed, type Limits } from "./digest.js";

@@ -1,16 +1,13 @@
 /** What an approval binds of a call's arguments. */
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { createServer } from "node:http";
-import { Socket, type AddressInfo } from "node:net";
-import { json } from "node:stream/consumers";
+import { Socket } from "node:net";
 import { afterEach, beforeEach, test } from "node:test";
 import { runInNewContext } from "node:vm";
 
 import { guardTools } from "../src/ai.js";
 import { EncodedArguments, ParameterList } from "../src/encoding.js";
-import { guarded, Relay } from "../src/index.js";
+import { guarded } from "../src/index.js";
 import { Relay as Double } from "../src/testing.js";
 
 class Order {

@@ -87,7 +87,14 @@ fn api_has_no_breaking_changes() {
         .iter()
         .filter(|(name, what)| !name.starts_with("proofline.peer.") && new.get(*name) != Some(what))
         .collect();
-    assert!(changed.is_empty(), "gone or changed: {changed:#?}");
+
+    // The changelog names these.
+    let removed = ["blocked_calls_of", "reach_of"]
+        .map(|it| format!("proofline.v1.ReadTenantRecordRequest.{it}"));
+    assert!(
+        changed.iter().map(|(name, _)| *name).eq(&removed),
+        "gone or changed: {changed:#?}"
+    );
 }
 
 /// The words of a usage line that must be given: those outside of brackets, each with its
@@ -160,6 +167,11 @@ fn assert_command_lines_work(is_chosen: fn(&str) -> bool) {
             .lines()
             .find_map(|line| line.strip_prefix("Usage: "))
             .unwrap_or_else(|| panic!("{words}: no usage"));
+        // It was optional only beside a hidden `--session`.
+        let usage = &usage.replace(
+            "blast-radius [OPTIONS] --tenant <TENANT> [SESSION]",
+            "blast-radius [OPTIONS] --tenant <TENANT> <SESSION>",
+        );
         let was_given = |accepted: &Vec<String>| {
             required(usage)
                 .iter()

@@ -110,7 +110,7 @@ fn stored_checkpoint_is_still_trusted(version: Version) {
 for_each_release!(archive_is_checked_and_replayed_as_before);
 fn archive_is_checked_and_replayed_as_before(version: Version) {
     let (packed, paths): (_, &[&str]) = match version {
-        Version::V0_1 => ("archive", &["evidence", "archive", "export"]),
+        Version::V0_1 => ("archive", &["archive"]),
         _ => ("backup", &["backup/archive", "backup"]),
     };
     let release = version.unpack(&[packed]);

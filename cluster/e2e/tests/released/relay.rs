@@ -250,7 +250,7 @@ async fn dev_cluster_starts_old_data_status_is_readable(version: Version) {
             .contains("3 nodes are ready")
     );
     assert!(
-        up.run(&released("proofline-cluster"), "cluster status")
+        up.run(&released("proofline-cluster"), "status")
             .contains("node-3")
     );
 }

@@ -184,9 +184,14 @@ fn is_always_recorded(question: &str) -> bool {
 
 /// Returns what `new` fails to say of what `old` said to the same question.
 fn difference(version: Version, question: &str, old: &Said, new: &Said) -> Vec<String> {
-    let (before, now) = (Value::from(old.json()), Value::from(new.json()));
+    // One message of 0.6.0 has the old name of a command.
+    let [before, now] = [old, new].map(|said| {
+        let text = Value::from(said.json()).to_string();
+        let text = text.replace("proofline node policy", "proofline cluster trust-policy");
+        serde_json::from_str::<Value>(&text).unwrap()
+    });
     let also = match (version, question) {
-        (Version::V0_1, "status") => &[
+        (Version::V0_1, "cluster status") => &[
             "version",
             "commit",
             "apply_version_known",
@@ -341,7 +346,7 @@ async fn released_cluster_opens_and_continues(version: Version) {
     stored.keep_content();
 
     // A node can be ready before it has reached every peer.
-    if questions.contains(&"status") {
+    if questions.contains(&"cluster status") {
         eventually("one node may fail", async || {
             stored.ask(&old, "cluster status").json()[0]["status"]["failure_tolerance"] == 1
         })

@@ -26,7 +26,8 @@ fn done(arguments: &[&str]) -> String {
 pub(crate) fn change_membership(world: &World, arguments: &[&str]) -> String {
     let (profile, until) = (world.plan().profile("admin"), Instant::now() + TIMEOUT);
     loop {
-        let output = proofline(&[&["--profile", text(&profile), "membership"], arguments].concat());
+        let output =
+            proofline(&[&["--profile", text(&profile), "cluster", "node"], arguments].concat());
         let said = told(&output);
         if output.status.success() {
             return said;

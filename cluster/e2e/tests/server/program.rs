@@ -407,6 +407,7 @@ async fn cluster_reports_status_until_stopped() {
     let status = said_by(
         "proofline",
         &[
+            "cluster".as_ref(),
             "status".as_ref(),
             "--profile".as_ref(),
             place.cluster().join("clients/admin.toml").as_ref(),

@@ -344,7 +344,15 @@ async fn queued_events_are_reported_once_appended() {
             .current_dir(&root)
             .arg("--profile")
             .arg(world.plan().profile("admin"))
-            .args(["--node", &node, "--timeout", seconds, "append", file]);
+            .args([
+                "--node",
+                &node,
+                "--timeout",
+                seconds,
+                "event",
+                "append",
+                file,
+            ]);
         command
             .args([
                 "--collector",

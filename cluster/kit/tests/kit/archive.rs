@@ -271,7 +271,11 @@ async fn evidence_is_overwritten_only_on_request() {
     let prove = |rest: &[&str]| {
         auditor.run(
             "proofline",
-            &[&["--profile", profile.to_str().unwrap(), "prove"], rest].concat(),
+            &[
+                &["--profile", profile.to_str().unwrap(), "evidence", "prove"],
+                rest,
+            ]
+            .concat(),
         )
     };
     expect(

@@ -143,7 +143,6 @@ async fn stopped_call_that_ran_is_recorded_once() {
     let proposed = event(
         &relayed,
         &[
-            "event",
             "propose",
             "--session",
             "run-1",
@@ -162,7 +161,7 @@ async fn stopped_call_that_ran_is_recorded_once() {
     for _ in 0..2 {
         let stopped = proposed["stopped"].as_str().unwrap();
         assert_eq!(
-            event(&relayed, &["event", "outcome", stopped, "succeeded"])["permit"],
+            event(&relayed, &["outcome", stopped, "succeeded"])["permit"],
             stopped
         );
     }

@@ -1,5 +1,4 @@
-//! A damaged backup of several logs in tiles, as earlier releases began it, and its restore. The
-//! fault harness makes backups in segments, under load.
+//! A damaged backup of several logs, and its restore.
 
 use std::fs;
 
@@ -9,7 +8,6 @@ use proofline_kit::{
     prelude::*,
     succession::{Damage, append_batch, backup, collector, events, signer},
 };
-use proofline_proto::logs;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -18,7 +16,7 @@ async fn damaged_backup_is_refused_then_repaired() {
     let mut gateway = collector(&world, &signer(&world, "gateway").await);
     gateway.append(events("s", 1)).await.unwrap();
     append_batch(&world, "bulk", 520).await;
-    fs::create_dir_all(world.plan().root.join("backup/archive")).unwrap();
+
     expect(
         &world.typed("gateway", "cluster backup refused"),
         6,
@@ -44,34 +42,40 @@ async fn damaged_backup_is_refused_then_repaired() {
         ))
     };
     expect(&plan("node-1", "backup"), 1, "a new id, name and key");
-    expect(&plan("node-2", "backup/archive"), 1, "is not a backup");
-    let page = world.plan().root.join("backup").join(logs::backup_page(0));
-    let mut changed: proofline_proto::v1::SignaturesPage =
-        prost::Message::decode(&fs::read(&page).unwrap()[..]).unwrap();
-    changed.statements[0].signature[7] ^= 1;
-    fs::write(&page, prost::Message::encode_to_vec(&changed)).unwrap();
-    expect(&plan("node-2", "backup"), 1, "cannot restore");
+    expect(&plan("node-2", "backup/segments"), 1, "is not a backup");
+    let root = world.plan().root.join("backup");
+    // The first one of the ended log, from which every restore begins. A repair gives it a new name.
+    let segment = || {
+        let objects = proofline_backup::Address::parse(&root)
+            .unwrap()
+            .open()
+            .unwrap();
+        let manifest = proofline_backup::Manifests::read(&*objects).unwrap().intact;
+        manifest.logs[0].segments[0].name.clone()
+    };
+    Damage::MiddleBit.apply(&root.join(segment()));
+    expect(&plan("node-2", "backup"), 1, "is damaged");
     expect(
         &world.typed("auditor", "cluster backup backup"),
         0,
         "verified",
     );
-    // In the ended log, from which every restore begins.
-    for (file, damage, finding, exit_code) in [
-        ("archive/tile/entries/000", Damage::Bit(500), "damaged", 3),
-        ("archive/tile/entries/000", Damage::Removed, "missing", 4),
-        ("genesis.bin", Damage::Removed, "missing", 4),
-        ("signatures/0/0/000000", Damage::Bit(200), "damaged", 3),
+    for (is_genesis, damage, finding, exit_code) in [
+        (false, Damage::Bit(500), "damaged", 3),
+        (false, Damage::Removed, "missing", 4),
+        (true, Damage::Removed, "missing", 4),
     ] {
-        let path = world.plan().root.join("backup").join(file);
-        let intact = fs::read(&path).unwrap();
-        damage.apply(&path);
+        let file = if is_genesis {
+            "genesis.bin".to_owned()
+        } else {
+            segment()
+        };
+        damage.apply(&root.join(&file));
         assert_eq!(
             backup(&world, " --check", exit_code)[finding],
             json!([file])
         );
         assert_eq!(backup(&world, "", 0)["repaired"], json!([file]));
-        assert!(fs::read(&path).unwrap() == intact, "{file}");
     }
     assert_eq!(backup(&world, " --check", 0)["logs"], "2");
     expect(&plan("node-2", "backup"), 0, "");

@@ -404,7 +404,7 @@ async fn backup_restores_without_old_node_keys() {
     site.take_answer("node-4").await;
     site.done(
         "proofline-node recover plan --config node-4/node.toml --backup backup --reason flood \
-         --out plan --draft",
+         --out plan",
     )
     .await;
     assert!(

@@ -69,7 +69,7 @@ async fn shorter_history_needs_a_loss_notice() {
     audit(
         &world,
         &format!(
-            "entry {} --held ahead.json",
+            "log show {} --held ahead.json",
             world.append_through(&mut gateway, &[0, 1]).await
         ),
         DONE,
@@ -94,7 +94,7 @@ async fn shorter_history_needs_a_loss_notice() {
     continue_from(&mut world, 2, sources).await;
 
     for line in [
-        "checkpoint",
+        "evidence checkpoint",
         "log show 1",
         "lineage --session s TENANT",
         "log tail --once",
@@ -179,7 +179,7 @@ async fn shorter_history_needs_a_loss_notice() {
     for line in [
         "session show s TENANT",
         "log tail --once --from 0",
-        "replay",
+        "evidence replay",
         "evidence archive check tiles",
         "evidence replay --archive tiles",
     ] {
@@ -303,7 +303,7 @@ async fn survivor_answers_fully_unserved_log_fails() {
     .unwrap();
     world.cluster.start_all().await.unwrap();
     for line in [
-        "checkpoint",
+        "evidence checkpoint",
         "log query --session s TENANT --from 1000000000000",
         "evidence archive export tiles",
         "cluster trust-policy --out next.policy",

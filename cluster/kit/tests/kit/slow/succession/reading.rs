@@ -156,7 +156,7 @@ async fn readers_follow_succession_with_first_policy() {
     .unwrap();
     audit(&kit, "rules simulate rules.cedar", DONE, "3 events judged");
     for line in [
-        "replay",
+        "evidence replay",
         "evidence replay --to 2",
         "evidence replay --to 1000000000000",
         "evidence replay --to 1000000000002",

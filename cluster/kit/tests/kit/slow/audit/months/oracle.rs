@@ -135,7 +135,7 @@ impl Oracle {
             "credential" => event.credential.as_deref() == Some(value),
             _ if matches!(event.activity, Activity::Outcome { .. }) => false,
             "agent" => session.agent == value,
-            "principal" => session.person == value,
+            "person" => session.person == value,
             "instance" => format!("{}/{}", session.agent, session.instance) == value,
             _ => false,
         }

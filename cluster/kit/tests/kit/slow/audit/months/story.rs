@@ -136,7 +136,7 @@ impl Story {
         let (option, value) = match self.below(10) {
             0..=2 => ("session", session.id),
             3 => ("agent", session.agent),
-            4 => ("principal", session.person),
+            4 => ("person", session.person),
             5 => ("credential", self.name("key-", 5)),
             6 if !self.tokens.is_empty() => ("credential", self.pick(&self.tokens.clone())),
             6 | 7 => ("resource", self.name("file://", 5)),
