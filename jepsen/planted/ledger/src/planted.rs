@@ -5,8 +5,6 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-use proofline_util::clock;
-
 use crate::{TreeSize, UnixNanos};
 
 /// Tells whether this bug was chosen.
@@ -154,7 +152,15 @@ pub fn is_since_start(index: u64) -> bool {
 
 /// Returns the time of this machine.
 pub fn local_time() -> UnixNanos {
-    UnixNanos(clock::now_unix_ns())
+    UnixNanos(
+        u64::try_from(
+            std::time::UNIX_EPOCH
+                .elapsed()
+                .unwrap_or_default()
+                .as_nanos(),
+        )
+        .unwrap_or(u64::MAX),
+    )
 }
 
 /// Waits here to be killed, if the file in `PROOFLINE_PLANTED_WAIT_AT` names this step. Removing
