@@ -12,7 +12,7 @@
 //!
 //! ```
 //! use proofline_proto::v1;
-//! use proofline_tools::{Call, Pseudonyms, Reading, ToolMap};
+//! use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap};
 //! use serde_json::json;
 //!
 //! let map = ToolMap::shipped("claude-code").ok_or("no such map")?;
@@ -25,9 +25,9 @@
 //!     tags = ["ask-first"]
 //! "#;
 //! let map = map.with(own.parse()?);
-//! let mut reading = Reading::new(&map, "https://idp.acme.example", &Pseudonyms::AsGiven);
+//! let mut classifier = CallClassifier::new(&map, "https://idp.acme.example", &Pseudonyms::AsGiven);
 //! let call = Call { server: "", tool: "Bash", arguments: &json!({"command": "cd shop && sudo make release"}) };
-//! let intent = reading.intend(&call).intent;
+//! let intent = classifier.intend(&call).intent;
 //! assert_eq!(intent.verb(), v1::ActionVerb::CodeExecution);
 //! assert!(intent.resources.iter().any(|it| it.uri == "publish:release"));
 //! # Ok::<(), Box<dyn std::error::Error>>(())

@@ -25,7 +25,7 @@
 //!     let mapped = source.map(trace);
 //!     assert_eq!(mapped.events.len(), 2, "what the agent meant to do, and how it ended");
 //! }
-//! # Ok::<(), proofline_traces::Unreadable>(())
+//! # Ok::<(), proofline_traces::DocumentError>(())
 //! ```
 
 #![cfg_attr(

@@ -94,9 +94,8 @@ class Ledger:
     def append(self, *events: Json, code: int = 0) -> int:
         """Returns the index of the first event."""
         lines = "\n".join(map(json.dumps, events))
-        return int(
-            self.json("event append - --collector gateway --key gateway.pem --vantage gateway-observed", lines, code)["summary"]["first_index"]
-        )
+        append = "event append - --collector gateway --key gateway.pem --vantage gateway-observed"
+        return int(self.json(append, lines, code)["summary"]["first_index"])
 
     def settings(self) -> Json:
         return tomllib.loads((self.root / "node-1.toml").read_text())

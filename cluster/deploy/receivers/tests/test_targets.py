@@ -137,6 +137,7 @@ def test_non_target_collector_imports_nothing(ledger):
 
 
 def test_rejected_report_makes_review_incomplete(ledger):
-    ledger.json(f"access collector register narrow --key target.pem --spiffe-id spiffe://a/b --vantage target-observed --agent support {ALICE}")
+    scope = f"--spiffe-id spiffe://a/b --vantage target-observed --agent support {ALICE}"
+    ledger.json(f"access collector register narrow --key target.pem {scope}")
     ledger.run(f"proofline {IMPORT.replace('target ', 'narrow ')} -", lines(record("hidden", agent="shadow")), code=1)
     assert "rejected 1 of the targets' events" in ledger.run("proofline review unasked", code=4).stdout
