@@ -312,6 +312,25 @@ async fn killed_conversion_leaves_a_whole_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn conversion_keeps_tiles_that_it_cannot_check() {
+    let stored = StoredCluster::unpack(Version::V0_2, &["backup"]).await;
+    let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
+    let backup = stored.release.path("backup");
+    fs::remove_file(backup.join("signatures/0/head")).unwrap();
+    fs::write(backup.join("archive/checkpoint"), "damaged").unwrap();
+
+    let line = "cluster backup backup --without-payloads";
+    let refused = say(&mut stored.command(&today("proofline"), line));
+    assert!(
+        refused.out.contains("could not be repaired"),
+        "{}",
+        refused.out
+    );
+    assert!(backup.join("archive/tile/entries/000").exists());
+    cluster.stop_all().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn conversion_fetches_only_new_entries() {
     let stored = StoredCluster::unpack(Version::V0_2, &["backup"]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;

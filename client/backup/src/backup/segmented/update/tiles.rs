@@ -52,18 +52,32 @@ impl Run<'_> {
                 ) => None,
                 copied => copied?,
             };
-            let mut ended = policy.ended_logs(to.origin.as_str());
-            let end = ended
-                .find(|it| it.number() == log)
-                .map_or(to.size, |it| it.last().size);
+            let ended = policy
+                .ended_logs(to.origin.as_str())
+                .find(|it| it.number() == log);
+            let end = ended.map_or(to.size, |it| it.last().size);
 
             // What the ledger lost cannot be fetched. Those tiles are set aside as they are.
+            let is_set_aside = ended.is_some_and(|it| it.end().is_loss())
+                && stored.note.as_deref().and_then(logs::note_size) > Some(end.0);
             let note = stored
                 .notes()
                 .find(|note| logs::note_size(note).is_some_and(|size| size <= end.0));
             converted.push(match (copied, note) {
                 (Some(copied), _) => copied,
-                (None, None) => BackedUpLog::default(),
+                (None, None) if is_set_aside || stored.notes().next().is_none() => {
+                    BackedUpLog::default()
+                }
+                // Nothing shows that the ledger has these entries, so the tiles must stay.
+                (None, None) => {
+                    let source = Box::new(
+                        TileArchiveError::Differs {
+                            file: head::checkpoint_path(log),
+                        }
+                        .into(),
+                    );
+                    return Err(BackupUpdateError::Unrepaired { log, files, source });
+                }
                 (None, Some(note)) => self.fetch_again(log, note).await.map_err(|error| {
                     BackupUpdateError::Unrepaired {
                         log,
