@@ -142,7 +142,7 @@ fn released_python_tests_still_pass() {
     succeed(
         python(&PYTHON_TOOLS.join("pytest"), &in_checkout("client/python"))
             .args(["-q", "--ignore=tests/collector"])
-            // It stands in for a relay before 0.4.0.
+            // That test simulates a relay before 0.4.0.
             .args(["-k", "not test_older_relay_gets_digest"])
             .current_dir(release.path("client/python")),
     );
@@ -174,7 +174,7 @@ fn released_typescript_tests_still_pass() {
         );
     fs::write(test, upgraded).unwrap();
 
-    // It stands in for a relay before 0.4.0.
+    // That test simulates a relay before 0.4.0.
     let test = package.join("tests/encoding.test.ts");
     let text = fs::read_to_string(&test).unwrap();
     fs::write(

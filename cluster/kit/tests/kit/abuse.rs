@@ -67,7 +67,7 @@ async fn oversize_header_is_refused() {
         kit.control(0, "admin").cluster_status(request).await
     };
 
-    // Only the header's size differs, and the node goes on serving.
+    // Only the header's size differs, and the node continues to serve.
     status(1 << 10).await.unwrap();
     status(64 << 10).await.unwrap_err();
     status(1 << 10).await.unwrap();
