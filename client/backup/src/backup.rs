@@ -151,11 +151,12 @@ impl Backup {
         &self,
         client: &Client,
         policy: &Policy,
-        to: (&VerifiedCheckpoint, &[u8]),
+        to: &VerifiedCheckpoint,
+        note: &[u8],
         peer_roots: &[Vec<u8>],
         progress: impl FnMut(u64, u64),
     ) -> Result<BackupReport, BackupUpdateError> {
-        segmented::update(self, client, policy, to, peer_roots, progress).await
+        segmented::update(self, client, policy, to, note, peer_roots, progress).await
     }
 
     /// Reads every file, and verifies each entry, tile, signature and fact against the checkpoint

@@ -71,17 +71,24 @@ impl ArchiveAddress {
 /// Returns whether a directory holds a backup in tiles that no run has converted. An interrupted
 /// conversion may leave the folder of the manifests, without one.
 pub fn is_in_tiles(directory: &Path) -> bool {
-    let files = directory
-        .join("manifests")
-        .read_dir()
-        .into_iter()
-        .flatten()
-        .flatten();
-    let mut names = files.map(|file| file.file_name());
+    let is_manifest = |file: io::Result<std::fs::DirEntry>| {
+        file.map_or(true, |it| {
+            it.file_name()
+                .as_encoded_bytes()
+                .iter()
+                .all(u8::is_ascii_digit)
+        })
+    };
+
+    // What cannot be listed may be a manifest, and reading it reports the error.
+    let has_manifest = match directory.join("manifests").read_dir() {
+        Ok(mut files) => files.any(is_manifest),
+        Err(error) => error.kind() != io::ErrorKind::NotFound,
+    };
     ["signatures", "archive"]
         .iter()
         .any(|name| directory.join(name).exists())
-        && !names.any(|name| name.as_encoded_bytes().iter().all(u8::is_ascii_digit))
+        && !has_manifest
 }
 
 fn invalid(message: String) -> io::Error {

@@ -56,12 +56,17 @@ impl TileArchive {
         {
             return Ok(None);
         }
-        let aside = self.root.join(format!("lost/{}", ended.number()));
-        move_log(&archive.root, &aside).map_err(|source| TileArchiveError::File {
+        self.set_aside(ended.number()).map(Some)
+    }
+
+    /// Moves the files of a log to `lost/N`, and returns that directory.
+    pub(crate) fn set_aside(&self, log: u32) -> Result<PathBuf, TileArchiveError> {
+        let aside = self.root.join(format!("lost/{log}"));
+        move_log(&self.for_log(log).root, &aside).map_err(|source| TileArchiveError::File {
             path: aside.clone(),
             source,
         })?;
-        Ok(Some(aside))
+        Ok(aside)
     }
 }
 

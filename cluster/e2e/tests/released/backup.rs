@@ -331,6 +331,22 @@ async fn conversion_keeps_tiles_that_it_cannot_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn conversion_sets_aside_tiles_without_a_head() {
+    let stored = StoredCluster::unpack(Version::V0_2, &["backup"]).await;
+    let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;
+    let backup = stored.release.path("backup");
+    let tile = fs::read(backup.join("archive/tile/entries/000")).unwrap();
+    fs::remove_file(backup.join("signatures/0/head")).unwrap();
+    fs::remove_file(backup.join("archive/checkpoint")).unwrap();
+
+    stored.answer("cluster backup backup --without-payloads");
+    let kept = fs::read(backup.join("archive/lost/0/tile/entries/000"));
+    assert_eq!(kept.unwrap(), tile);
+    stored.answer("cluster backup backup --check");
+    cluster.stop_all().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn conversion_fetches_only_new_entries() {
     let stored = StoredCluster::unpack(Version::V0_2, &["backup"]).await;
     let mut cluster = stored.start(Binaries::beside_current().unwrap()).await;

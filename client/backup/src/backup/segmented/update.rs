@@ -48,7 +48,8 @@ pub(in crate::backup) async fn update(
     backup: &Backup,
     client: &Client,
     policy: &Policy,
-    (to, note): (&VerifiedCheckpoint, &[u8]),
+    to: &VerifiedCheckpoint,
+    note: &[u8],
     peer_roots: &[Vec<u8>],
     mut progress: impl FnMut(u64, u64),
 ) -> Result<BackupReport, BackupUpdateError> {

@@ -190,7 +190,8 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         .update(
             &connection.client,
             &policy,
-            (&checkpoint, &note),
+            &checkpoint,
+            &note,
             &begun.peer_roots,
             advancing(&bar),
         )
@@ -224,7 +225,7 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
     } = report;
     for folder in set_aside {
         errln!(
-            "the backup has entries that the ledger lost: they are kept in {}",
+            "the backup has entries that the ledger may lack: they are kept in {}",
             folder.display()
         );
     }

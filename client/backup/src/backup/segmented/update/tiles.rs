@@ -15,7 +15,7 @@ use super::Run;
 use crate::{
     BackupError, BackupUpdateError, TileArchiveError,
     backup::{
-        directory::{Directory, GENESIS},
+        directory::{Directory, GENESIS, archive_path},
         head::{self, StoredHead},
         offline::damaged_files,
         pages::PageWalk,
@@ -171,8 +171,8 @@ impl Run<'_> {
     }
 }
 
-/// Removes the tiles that a manifest has replaced. Those of a log that lost entries stay as an archive in
-/// `archive/lost/N`; returns the folders that were moved there.
+/// Removes the tiles that a manifest has replaced. Those that may have further entries stay as an
+/// archive in `archive/lost/N`; returns the folders that were moved there.
 pub(super) fn remove_tiles<'a>(
     tiles: &Directory,
     ended: impl Iterator<Item = &'a EndedLog>,
@@ -183,6 +183,17 @@ pub(super) fn remove_tiles<'a>(
     }
     for log in ended {
         set_aside.extend(tiles.archive().set_aside_lost(log)?);
+    }
+
+    // The conversion has compared the entries only up to the head. Its folder goes last, and may be
+    // half removed: no tiles are left by then.
+    for log in 0..=tiles.newest_log()? {
+        let stored = StoredHead::read(tiles, log)?;
+        let head = stored.head.map(|head| head.checkpoint);
+        let is_compared = head.is_some() && (stored.note.is_none() || stored.note == head);
+        if !is_compared && tiles.size(&archive_path(log, "tile"))?.is_some() {
+            set_aside.push(tiles.archive().set_aside(log)?);
+        }
     }
 
     // The last one marks that this is unfinished.
