@@ -4,7 +4,7 @@
 #   .ci/test.sh [OPTION OF CARGO]... -- [FILTER]...
 #
 # A test that needs root has `#[ignore = "needs root"]`. One that reads other people's recordings has `with_recordings` in its name. One
-# with `exhaustive_` runs only if PROOFLINE_FULL_TESTS is set.
+# in a module `exhaustive` runs only if PROOFLINE_FULL_TESTS is set.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [ -z "${PROOFLINE_RECORDINGS:-}" ] || PROOFLINE_RECORDINGS="$(realpath --canonicalize-missing "$PROOFLINE_RECORDINGS")"
@@ -13,7 +13,7 @@ trap 'rm -f "$log"' EXIT
 
 runner="target.'cfg(all())'.runner = ['$PWD/.ci/test-runner.sh']"
 run=(cargo test --config "$runner" --workspace --no-fail-fast "$@" --skip acceptance::)
-[ -n "${PROOFLINE_FULL_TESTS:-}" ] || run+=(--skip exhaustive_)
+[ -n "${PROOFLINE_FULL_TESTS:-}" ] || run+=(--skip exhaustive::)
 options=()
 [ "$(id -u)" -ne 0 ] || options+=(--include-ignored)
 has_recordings() { [ -n "${PROOFLINE_RECORDINGS:-}" ]; }

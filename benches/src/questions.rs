@@ -205,7 +205,7 @@ async fn pages(running: &RunningCluster, policy: &Policy) -> Result<(LatencySamp
             purpose: "a measurement".to_owned(),
             page_entries: PAGE,
         };
-        let mut answer = auditor.trace(policy.clone(), request).await?;
+        let mut answer = auditor.query(policy.clone(), request).await?;
         let mut asked = Instant::now();
         for _ in 0..PAGES / AGENTS {
             let Some(page) = answer.next().await? else {

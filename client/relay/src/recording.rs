@@ -97,10 +97,14 @@ impl Recorder {
         let mut are_recalled = true;
         for report in reports {
             // One failure shows that the ledger is unreachable.
-            let sessions = (report.session.as_str(), report.parent_session.as_str());
             are_recalled &= self
                 .sessions
-                .recall_briefly(caller, sessions, are_recalled)
+                .recall_briefly(
+                    caller,
+                    &report.session,
+                    &report.parent_session,
+                    are_recalled,
+                )
                 .await?;
         }
 

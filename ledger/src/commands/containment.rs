@@ -506,8 +506,8 @@ fn release(
     let own_hold = incidents::hold_in_force(tx.writes, case.own_hold)?;
     let own_hold = own_hold.filter(|_| request.ends_hold && request.incident_id.is_empty());
     let released_hold_id = own_hold.as_ref().map_or(0, |(id, _)| *id);
-    if let Some(hold) = own_hold {
-        incidents::end_hold(tx, hold, cause)?;
+    if let Some((id, hold)) = own_hold {
+        incidents::end_hold(tx, id, hold, cause)?;
     }
 
     let targets = case.targets.clone();

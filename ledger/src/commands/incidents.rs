@@ -353,7 +353,7 @@ fn release(
         .into());
     }
 
-    Ok(end_hold(tx, (request.hold_id, row), index)?)
+    Ok(end_hold(tx, request.hold_id, row, index)?)
 }
 
 /// Returns a hold if it is in force.
@@ -368,7 +368,8 @@ pub(crate) fn hold_in_force(
 /// Ends a hold in force by the command that becomes entry `index`.
 pub(crate) fn end_hold(
     tx: &mut Tx<'_, '_>,
-    (id, mut row): (u64, HoldRow),
+    id: u64,
+    mut row: HoldRow,
     index: EntryIndex,
 ) -> Result<(), StoreFault> {
     row.released_by = Some(index.0);

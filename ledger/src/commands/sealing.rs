@@ -56,7 +56,8 @@ fn seal(
     }
 
     if Feature::KeptReports.is_in(tx.ledger.log.version) {
-        let open = OpenCalls::load(&tx.ledger.log, tx.writes, request, session.span())?;
+        let (first, last) = session.span();
+        let open = OpenCalls::load(&tx.ledger.log, tx.writes, request, first, last)?;
         let is_idle = open.is_whole && open.rows.is_empty();
         if !is_idle && !request.force {
             return Err(Refusal::OpenCalls {
@@ -84,7 +85,8 @@ impl OpenCalls {
         log: &Log,
         writes: &WriteSet<'_>,
         session: &v1::SealSession,
-        (first, last): (EntryIndex, EntryIndex),
+        first: EntryIndex,
+        last: EntryIndex,
     ) -> Result<Self, StoreFault> {
         let tenant = key::text(&session.tenant_id);
         let prompts = key::join(&[&[Set::OpenPrompts as u8], &tenant]);

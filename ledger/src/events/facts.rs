@@ -149,15 +149,29 @@ pub(crate) fn observe<'a>(
         Some(_) => session::open_scope(&tx.ledger.log, tx.writes, &session_key, 0)?,
         None => session_key,
     };
-    let own = (&*tenant, &session_scope[..]);
-    let mut intent = intents::find_for_outcome(tx.ledger, tx.writes, event, own)?;
-    let first = calls::first_report(tx.ledger, tx.writes, event, own, intent.as_ref())?;
+
+    let mut intent =
+        intents::find_for_outcome(tx.ledger, tx.writes, event, &tenant, &session_scope)?;
+    let first = calls::first_report(
+        tx.ledger,
+        tx.writes,
+        event,
+        &tenant,
+        &session_scope,
+        intent.as_ref(),
+    )?;
     let mut totals = None;
     if let Some(intent) = &mut intent
         && slot.is_some()
         && Feature::WholeCallCounters.is_in(version)
     {
-        let row = CallTotalsRow::open(tx.ledger, tx.writes, own, intent.resolves())?;
+        let row = CallTotalsRow::open(
+            tx.ledger,
+            tx.writes,
+            &tenant,
+            &session_scope,
+            intent.resolves(),
+        )?;
         intent.was_blocked |= row.is_blocked();
         totals = Some((row, intent.index));
     }
@@ -188,7 +202,7 @@ pub(crate) fn observe<'a>(
     }
 
     // 3. The rows of its session and agent.
-    let mut session = SessionState::open(tx, event, (&tenant, agent), slot, now)?;
+    let mut session = SessionState::open(tx, event, &tenant, agent, slot, now)?;
     let mut context = SessionContext::bind(tx, event, &tenant, session.as_mut())?;
     let scope = key::scoped(&tenant, agent);
     let mut agent_counts = None;

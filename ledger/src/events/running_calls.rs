@@ -97,8 +97,13 @@ impl<'a, 'w> CallCheck<'a, 'w> {
     /// Returns whether a built-in check would deny a recorded event now.
     pub(crate) fn is_stopped(&mut self, event: &v1::Event) -> Result<bool, StoreFault> {
         let agent = event.agent_id();
-        let named = (event.tenant_id.as_str(), agent);
-        let registration = products::registration(self.lookup.writes, named, self.lookup.version)?;
+
+        let registration = products::registration(
+            self.lookup.writes,
+            &event.tenant_id,
+            agent,
+            self.lookup.version,
+        )?;
         let is_suspended = registration.is_some_and(|row| {
             matches!(
                 row.state(),

@@ -34,7 +34,8 @@ pub(crate) fn prevailing(
 /// Returns the row that applies to an agent.
 pub(crate) fn registration(
     writes: &WriteSet<'_>,
-    (tenant, agent): (&str, &str),
+    tenant: &str,
+    agent: &str,
     version: u32,
 ) -> Result<Option<AgentRow>, StoreFault> {
     let own = writes.read(Table::Agents, &key::scoped(tenant, agent))?;

@@ -7,7 +7,7 @@ use proofline_ledger::{EntryIndex, TreeSize};
 pub struct ConfirmedCommitment {
     /// [`crate::raft::replica::Progress::restored_size`] of the verified state: this value is stale once another snapshot is
     /// installed.
-    pub restored_size: TreeSize,
+    pub restored_size: Option<TreeSize>,
     /// The newest verified commitment; all before it are verified too.
     pub through: Option<EntryIndex>,
     /// Entries that it covers.
@@ -17,13 +17,13 @@ pub struct ConfirmedCommitment {
 impl ConfirmedCommitment {
     /// Nothing is verified.
     pub const NOTHING: Self = Self {
-        restored_size: TreeSize(u64::MAX),
+        restored_size: None,
         through: None,
         size: TreeSize(0),
     };
 
     /// Returns whether commitment `index` was verified in the state that `restored_size` identifies.
     pub fn covers(&self, restored_size: TreeSize, index: EntryIndex) -> bool {
-        self.restored_size == restored_size && self.through >= Some(index)
+        self.restored_size == Some(restored_size) && self.through >= Some(index)
     }
 }

@@ -27,7 +27,7 @@ impl SnapshotAuthenticator {
 
         // The indexer first accepts a received index, or discards it.
         let is_open = tokio::select! {
-            confirmed = self.confirmed.wait_for(|known| known.restored_size == snapshot.restored_size) => confirmed.is_ok(),
+            confirmed = self.confirmed.wait_for(|known| known.restored_size == Some(snapshot.restored_size)) => confirmed.is_ok(),
             _ = self.progress.wait_for(|seen| UnverifiedSnapshot::in_state(seen) != snapshot) => false,
         };
 

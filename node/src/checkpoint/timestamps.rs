@@ -156,9 +156,14 @@ impl Authority {
         let nonce = getrandom::u64().map_err(StampError::Random)?;
         let request = TimestampRequest { data, nonce };
 
-        let body = ("application/timestamp-query", request.encode());
+        let content_type = "application/timestamp-query";
         let response = client
-            .post(self.url.clone(), body, ACCESS_QUESTION_BYTES_MAX)
+            .post(
+                self.url.clone(),
+                content_type,
+                request.encode(),
+                ACCESS_QUESTION_BYTES_MAX,
+            )
             .await?;
         match (response.status, response.body) {
             (200, Some(body)) => Ok(request.accept(&body, &self.roots)?),

@@ -134,7 +134,7 @@ impl IndexWorker {
             .confirmed
             .map_or(self.index.size().start(), |commitment| commitment.size);
         ConfirmedCommitment {
-            restored_size: self.restored_size,
+            restored_size: Some(self.restored_size),
             through: self.confirmed.map(|commitment| commitment.index),
             size,
         }

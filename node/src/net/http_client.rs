@@ -174,7 +174,8 @@ impl HttpClient {
     pub(crate) async fn post(
         &self,
         url: Url,
-        (content_type, body): (&str, Vec<u8>),
+        content_type: &str,
+        body: Vec<u8>,
         bytes_max: usize,
     ) -> Result<HttpResponse, HttpError> {
         let exchange = async {

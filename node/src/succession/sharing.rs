@@ -47,7 +47,7 @@ const CHECKED: &str = "shared-logs-checked";
 
 /// Whether this node must have an ended log.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Need {
+enum LogRequirement {
     Required,
     Optional,
 }
@@ -127,7 +127,7 @@ impl LogMover {
     }
 
     /// Attaches a log, and returns its problem. It `is_needed` if nothing else has it.
-    fn attach(&self, end: &v1::Predecessor, need: Need) -> Option<String> {
+    fn attach(&self, end: &v1::Predecessor, requirement: LogRequirement) -> Option<String> {
         let (log, path) = (logs::log_of(end.size), self.shared.0.display());
         if let Err(error) = self.ended.shared().attach(&self.shared, end) {
             return Some(format!(
@@ -155,8 +155,9 @@ impl LogMover {
             }
         };
 
-        let is_lost =
-            need == Need::Required && !may_be_intact && self.ended.shared().copy_of(log).is_none();
+        let is_lost = requirement == LogRequirement::Required
+            && !may_be_intact
+            && self.ended.shared().copy_of(log).is_none();
         let remedy = is_lost.then(|| {
             format!(
                 "{path} has no intact copy of log {log}: run `proofline-node recover shared-log \
@@ -180,9 +181,9 @@ impl LogMover {
                 let problem = self.attach(
                     end,
                     if *is_needed {
-                        Need::Required
+                        LogRequirement::Required
                     } else {
-                        Need::Optional
+                        LogRequirement::Optional
                     },
                 );
                 attached.set_probing(true);
@@ -206,7 +207,7 @@ impl LogMover {
         };
         let step = || self.status.lock().working_since = Some(Instant::now());
         let shared_copy = || {
-            self.attach(end, Need::Optional);
+            self.attach(end, LogRequirement::Optional);
             self.ended.shared().copy_of(log)
         };
 
@@ -220,8 +221,7 @@ impl LogMover {
             !is_served && faults.iter().all(|it| it.1 != CopyFault::Unreadable)
         };
         if is_wanted() && !is_busy {
-            self.shared
-                .add((&own, end), &self.writer, is_wanted, step)?;
+            self.shared.add(&own, end, &self.writer, is_wanted, step)?;
             tracing::info!(log, "an ended log is in the shared directory");
         }
 

@@ -75,7 +75,7 @@ impl Client {
     ///
     /// It follows only the keys that the entries of the window name. [`Self::walk`] also reads
     /// outcomes, inherited credentials, tokens and links from other times.
-    pub async fn trace(
+    pub async fn query(
         &self,
         policy: Policy,
         request: v1::TraceLineageRequest,
@@ -93,9 +93,9 @@ impl Client {
                 _ if self.newest_log() > known.newest() => {}
                 Err(error)
                     if (question.from_unix_ns, question.to_unix_ns) != (0, 0)
-                        && let Some(window) = window_in(&error) =>
+                        && let Some((from, to)) = window_in(&error) =>
                 {
-                    question = self.by_index(&request, question, window).await?;
+                    question = self.by_index(&request, question, from, to).await?;
                 }
                 asked => return asked.map(|()| lineage),
             }
@@ -108,7 +108,8 @@ impl Client {
         &self,
         request: &v1::TraceLineageRequest,
         question: v1::LineageQuestion,
-        (from_index, mut to_index): (u64, u64),
+        from_index: u64,
+        mut to_index: u64,
     ) -> Result<v1::LineageQuestion, CallError> {
         let (known, first) = (self.known_logs(), logs::log_of(from_index));
         let mut last = log_at(&known, question.to_unix_ns);

@@ -120,7 +120,7 @@ impl Client {
         };
         Ok(Walk {
             query,
-            opening: Some(self.trace(policy, request).await?),
+            opening: Some(self.query(policy, request).await?),
             fetcher,
             lists: ProvenLists::default(),
             tenant,

@@ -44,7 +44,7 @@ fn request() -> v1::TraceLineageRequest {
 }
 
 async fn trace(client: &Client) -> Result<(AnswerSummary, usize, usize), LineageError> {
-    let mut answer = client.trace(trusted(), request()).await?;
+    let mut answer = client.query(trusted(), request()).await?;
     let (mut nodes, mut edges) = (0, 0);
     while let Some(traced) = answer.next().await? {
         nodes += traced.verified.nodes.len();

@@ -450,7 +450,7 @@ impl Authorizer {
     ) -> Option<PendingRequest> {
         let describing = async {
             self.sessions
-                .recall_briefly(caller, (&call.session, &call.parent_session), true)
+                .recall_briefly(caller, &call.session, &call.parent_session, true)
                 .await?;
             let mut request = ValidRequest::new(call, caller, self.logged.brief_deadline())?;
             let mut classified = self.intents.classify(&mut request).await?;

@@ -124,8 +124,11 @@ impl IntentBuilder {
         caller: &Caller,
         deadline: Instant,
     ) -> Result<(), ApiError> {
-        let sessions = (request.session.as_str(), request.parent_session.as_str());
-        if self.sessions.recall(caller, sessions, deadline).await? {
+        if self
+            .sessions
+            .recall(caller, &request.session, &request.parent_session, deadline)
+            .await?
+        {
             return Ok(());
         }
 

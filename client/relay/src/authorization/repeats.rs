@@ -110,7 +110,7 @@ impl Authorizer {
             .ok_or_else(|| self.logged.unknown_id(id))?;
         let (mut record, _) = record_of(&logged)?.ok_or_else(|| ApiError::ended(id))?;
         self.sessions
-            .recall(caller, (record.session(), ""), deadline)
+            .recall(caller, record.session(), "", deadline)
             .await?;
 
         // Only a commit gives a permission.

@@ -304,7 +304,8 @@ impl Forwarder {
             if self.first_epoch == Epoch(0) {
                 lost_directory::report(
                     &self.client,
-                    (&self.collector_id, LaneCursor::START),
+                    &self.collector_id,
+                    LaneCursor::START,
                     &self.records,
                     &self.gaps,
                 )

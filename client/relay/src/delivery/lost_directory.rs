@@ -13,7 +13,8 @@ use crate::storage::{
 /// in order, so the gap begins with that directory's last batch.
 pub(crate) async fn report(
     client: &Client,
-    (collector_id, signed): (&str, LaneCursor),
+    collector_id: &str,
+    signed: LaneCursor,
     store: &RelayStore,
     gaps: &GapPolicy,
 ) -> Result<(), Fault> {

@@ -120,7 +120,7 @@ impl StalenessCheck {
         match self.first_unknown_event(client, lane, signed).await {
             Ok(None) => Ok(false),
             Ok(Some(event)) if !event.intent_event_id.is_empty() => Ok(true),
-            Ok(Some(intent)) => Ok(!is_in_batch(client, lane, &intent, newest).await?),
+            Ok(Some(intent)) => Ok(!is_in_batch(client, lane, &intent, newest.0, newest.1).await?),
             Err(error) if LaneEventReader::is_unlistable(&error) => {
                 // The events cannot be read, so only the very next batch counts as our own.
                 let (epoch, sequence) = signed.batch;
@@ -155,7 +155,8 @@ async fn is_in_batch(
     client: &Client,
     lane: &LaneName,
     event: &v1::LaneEvent,
-    (epoch, sequence): (Epoch, Sequence),
+    epoch: Epoch,
+    sequence: Sequence,
 ) -> Result<bool, CallError> {
     let before = LaneCursor {
         log: logs::log_of(event.index),

@@ -72,7 +72,8 @@ impl Caller {
     /// for a caller or an agent is its own, because its names end in `suffix`.
     pub(super) fn for_identity(
         &self,
-        (subject, agent): (String, v1::Agent),
+        subject: String,
+        agent: v1::Agent,
         suffix: String,
         expiry: Instant,
     ) -> Self {

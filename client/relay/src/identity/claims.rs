@@ -195,10 +195,10 @@ impl ClaimsTables {
             };
 
             match admitted {
-                Ok((identity, left)) => {
+                Ok(((subject, agent), left)) => {
                     let now = Instant::now();
-                    let suffix = suffix(template, &identity.0)?;
-                    let caller = template.for_identity(identity, suffix, now + left);
+                    let suffix = suffix(template, &subject)?;
+                    let caller = template.for_identity(subject, agent, suffix, now + left);
                     self.remember(digest, &caller, now + left.min(VERIFIED_FOR));
                     return Ok(Some(caller));
                 }

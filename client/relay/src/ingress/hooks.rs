@@ -101,7 +101,7 @@ async fn by_header(
         Some(_) => Ticket::Wanted,
         None => Ticket::Unwanted,
     };
-    answer(&relay, &agent, (authorization, origin), ticket, body).await
+    answer(&relay, &agent, authorization, origin, ticket, body).await
 }
 
 async fn by_path(
@@ -111,8 +111,16 @@ async fn by_path(
     body: Body,
 ) -> Response<Body> {
     let authorization = format!("Bearer {token}");
-    let sender = (Some(authorization.as_str()), origin);
-    answer(&relay, &agent, sender, Ticket::Unwanted, body).await
+
+    answer(
+        &relay,
+        &agent,
+        Some(&authorization),
+        origin,
+        Ticket::Unwanted,
+        body,
+    )
+    .await
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -125,7 +133,8 @@ enum Ticket {
 async fn answer(
     relay: &Relay,
     agent: &str,
-    (authorization, origin): (Option<&str>, RequestOrigin),
+    authorization: Option<&str>,
+    origin: RequestOrigin,
     ticket: Ticket,
     body: Body,
 ) -> Response<Body> {

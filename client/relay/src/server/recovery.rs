@@ -115,11 +115,16 @@ async fn recover_tenant(
     directory.content.queue.sync().await?;
     records.write(writes).await?;
 
-    let lane = (
-        directory.signer.name().collector_id.as_str(),
+    let collector_id = &directory.signer.name().collector_id;
+    let gaps = directory.gap_policy(&collector);
+    lost_directory::report(
+        client,
+        collector_id,
         collector.backlog().signed,
-    );
-    lost_directory::report(client, lane, &records, &directory.gap_policy(&collector)).await?;
+        &records,
+        &gaps,
+    )
+    .await?;
 
     // Until the journals are gone the directory is still stale, and a second run finds the outcomes
     // in the queue.

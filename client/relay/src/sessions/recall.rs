@@ -56,7 +56,8 @@ impl Sessions {
     pub(crate) async fn recall(
         &self,
         caller: &Caller,
-        (session, parent): (&str, &str),
+        session: &str,
+        parent: &str,
         deadline: Instant,
     ) -> Result<bool, Fault> {
         if self.tree(caller.name(), session)?.own.is_checked {
@@ -76,7 +77,8 @@ impl Sessions {
     pub(crate) async fn recall_briefly(
         &self,
         caller: &Caller,
-        (session, parent): (&str, &str),
+        session: &str,
+        parent: &str,
         may_ask: bool,
     ) -> Result<bool, Fault> {
         let is_reachable = may_ask && self.progress.unreachable_for().is_none();

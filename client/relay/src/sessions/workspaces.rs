@@ -34,15 +34,16 @@ impl Sessions {
     pub(crate) async fn record_directory(
         &self,
         caller: &Caller,
-        (session, parent): (&str, &str),
+        session: &str,
+        parent: &str,
         cwd: Option<&str>,
     ) -> Result<(), Fault> {
-        self.recall_briefly(caller, (session, parent), true).await?;
+        self.recall_briefly(caller, session, parent, true).await?;
 
         let mut update = self.update(caller.name());
         update.link(session, parent)?;
         let tree = update.tree(session)?;
-        self.project(caller.name(), &tree, (session, parent), cwd)
+        self.project(caller.name(), &tree, session, parent, cwd)
             .await?;
         Ok(())
     }
@@ -54,8 +55,13 @@ impl Sessions {
         tree: &SessionTree,
         request: &AuthorizationRequest,
     ) -> Result<Workspace, Fault> {
-        let sessions = (request.session.as_str(), request.parent_session.as_str());
-        let project = self.project(caller, tree, sessions, request.cwd.as_deref());
+        let project = self.project(
+            caller,
+            tree,
+            &request.session,
+            &request.parent_session,
+            request.cwd.as_deref(),
+        );
 
         let cwd = request.cwd.as_deref().unwrap_or("");
         let branch = request.branch.as_deref().unwrap_or("");
@@ -132,7 +138,8 @@ impl Sessions {
         &self,
         caller: &str,
         tree: &SessionTree,
-        (session, parent): (&str, &str),
+        session: &str,
+        parent: &str,
         cwd: Option<&str>,
     ) -> Result<Project, Fault> {
         let store = &self.storage.store;

@@ -38,8 +38,10 @@ pub struct ChangedNames {
 
 impl RuleChanges {
     pub fn between(
-        (old, old_maps): (Option<&RuleSet>, &[BundleFile]),
-        (new, new_maps): (&RuleSet, &[BundleFile]),
+        old: Option<&RuleSet>,
+        old_maps: &[BundleFile],
+        new: &RuleSet,
+        new_maps: &[BundleFile],
     ) -> Self {
         let weakened = old.into_iter().flat_map(|old| {
             let ids = old.rules().map(|rule| rule.id.clone());
@@ -88,8 +90,10 @@ impl RuleChanges {
             .and_then(|set| set.adding(&own))
             .map_err(|problems| anyhow!(format_problems("the rules", &problems)))?;
         Ok(Self::between(
-            (active.parse()?.as_ref(), &active.bundled_maps()),
-            (&set, &maps),
+            active.parse()?.as_ref(),
+            &active.bundled_maps(),
+            &set,
+            &maps,
         ))
     }
 

@@ -123,18 +123,6 @@ fn required(usage: &str) -> Vec<Vec<String>> {
 
 #[test]
 fn released_flags_work_and_none_became_required() {
-    assert_command_lines_work(|program| !UNSHIPPED.contains(&program));
-}
-
-#[test]
-fn exhaustive_flags_of_benchmark_and_harness_work() {
-    assert_command_lines_work(|program| UNSHIPPED.contains(&program));
-}
-
-/// Programs that CI does not build.
-const UNSHIPPED: [&str; 2] = ["proofline-bench", "proofline-jepsen"];
-
-fn assert_command_lines_work(is_chosen: fn(&str) -> bool) {
     let lines = fs::read_to_string(NEWEST.file("command-lines.txt")).unwrap();
     assert!(lines.lines().count() > 100);
     let mut helps = BTreeMap::new();
@@ -143,9 +131,6 @@ fn assert_command_lines_work(is_chosen: fn(&str) -> bool) {
             panic!("{line}")
         };
         let (program, commands) = words.split_once(' ').unwrap_or((words, ""));
-        if !is_chosen(program) {
-            continue;
-        }
 
         let help = helps.entry(words).or_insert_with(|| {
             say(Command::new(today(program))

@@ -19,38 +19,43 @@
 /// With `exhaustive`, CI runs only the newest release, and leaves the repeats to the acceptance
 /// suite `releases`. A path that only an earlier release takes then needs a test of its own.
 macro_rules! for_each_release {
-    (@since 0.1 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.2 [$($rows)* (v0_1 exhaustive_v0_1 V0_1)] $($rest)*); };
-    (@since 0.2 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.3 [$($rows)* (v0_2 exhaustive_v0_2 V0_2)] $($rest)*); };
-    (@since 0.3 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.4 [$($rows)* (v0_3 exhaustive_v0_3 V0_3)] $($rest)*); };
-    (@since 0.4 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.5 [$($rows)* (v0_4 exhaustive_v0_4 V0_4)] $($rest)*); };
-    (@since 0.5 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.6 [$($rows)* (v0_5 exhaustive_v0_5 V0_5)] $($rest)*); };
-    (@since 0.6 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@name [$($rows)* (v0_6 v0_6 V0_6)] $($rest)*); };
-    (@name [$(($name:ident $_repeat:ident $version:ident))*] [] $($test:ident)+) => {
-        for_each_release!(@tests [$($name $version),*] $($test)+);
-    };
-    (@name [$(($_name:ident $repeat:ident $version:ident))*] [exhaustive] $($test:ident)+) => {
-        for_each_release!(@tests [$($repeat $version),*] $($test)+);
-    };
-    (@tests [$($name:ident $version:ident),*] async $test:ident) => {
+    (@since 0.1 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.2 [$($rows)* (v0_1 V0_1)] $($rest)*); };
+    (@since 0.2 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.3 [$($rows)* (v0_2 V0_2)] $($rest)*); };
+    (@since 0.3 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.4 [$($rows)* (v0_3 V0_3)] $($rest)*); };
+    (@since 0.4 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.5 [$($rows)* (v0_4 V0_4)] $($rest)*); };
+    (@since 0.5 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.6 [$($rows)* (v0_5 V0_5)] $($rest)*); };
+    (@since 0.6 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@tier [$($rows)*] (v0_6 V0_6) $($rest)*); };
+    (@tier $earlier:tt $newest:tt $mode:tt async $test:ident) => { for_each_release!(@module $earlier $newest $mode $test async); };
+    (@tier $earlier:tt $newest:tt $mode:tt $test:ident) => { for_each_release!(@module $earlier $newest $mode $test blocking); };
+    (@module [$($earlier:tt)*] $newest:tt [] $test:ident $kind:ident) => {
         mod $test {
-            $(
-                #[tokio::test(flavor = "multi_thread")]
-                async fn $name() {
-                    super::$test(crate::Version::$version).await;
-                }
-            )*
+            use super::$test as check;
+            for_each_release!(@tests $kind $($earlier)* $newest);
         }
     };
-    (@tests [$($name:ident $version:ident),*] $test:ident) => {
+    (@module [$($earlier:tt)*] $newest:tt [exhaustive] $test:ident $kind:ident) => {
         mod $test {
-            $(
-                #[test]
-                fn $name() {
-                    super::$test(crate::Version::$version);
-                }
-            )*
+            use super::$test as check;
+            for_each_release!(@tests $kind $newest);
+
+            mod exhaustive {
+                use super::check;
+                for_each_release!(@tests $kind $($earlier)*);
+            }
         }
     };
+    (@tests async $(($name:ident $version:ident))*) => {$(
+        #[tokio::test(flavor = "multi_thread")]
+        async fn $name() {
+            check(crate::Version::$version).await;
+        }
+    )*};
+    (@tests blocking $(($name:ident $version:ident))*) => {$(
+        #[test]
+        fn $name() {
+            check(crate::Version::$version);
+        }
+    )*};
     ($($test:ident)+, since $first:tt $(, $mode:ident)?) => { for_each_release!(@since $first [] [$($mode)?] $($test)+); };
     ($($test:ident)+ $(, $mode:ident)?) => { for_each_release!(@since 0.1 [] [$($mode)?] $($test)+); };
 }

@@ -124,15 +124,6 @@ fn link_vectors_and_contract(release: &Release) {
 }
 
 #[test]
-fn exhaustive_released_go_example_works_with_new_nodes() {
-    let release = NEWEST.unpack(&["packages"]);
-    link_vectors_and_contract(&release);
-    succeed(
-        Command::new(release.path("client/go/test.sh")).arg(today("proofline").parent().unwrap()),
-    );
-}
-
-#[test]
 fn released_python_tests_still_pass() {
     let release = NEWEST.unpack(&["packages"]);
     fs::remove_dir_all(release.path("client/python/src")).unwrap();
@@ -189,4 +180,18 @@ fn released_typescript_tests_still_pass() {
             .args(["--test", "build/tests/"])
             .current_dir(&package),
     );
+}
+
+mod exhaustive {
+    use super::*;
+
+    #[test]
+    fn released_go_example_works_with_new_nodes() {
+        let release = NEWEST.unpack(&["packages"]);
+        link_vectors_and_contract(&release);
+        succeed(
+            Command::new(release.path("client/go/test.sh"))
+                .arg(today("proofline").parent().unwrap()),
+        );
+    }
 }

@@ -17,42 +17,6 @@ fn seeds_pass() {
     assert_eq!(seen.rejected_appends, 0);
 }
 
-#[test]
-fn exhaustive_campaign_passes_and_covers_each_fault() {
-    let summary = simulate_all(0..SEEDS, 2, None, |_| ()).unwrap();
-    assert!(summary.failed.is_empty(), "{:#?}", summary.failed);
-    assert_eq!((summary.seeds, summary.twice), (SEEDS, 2));
-    let seen = summary.counts;
-    // A campaign in which nothing happens proves nothing.
-    let counts = [
-        seen.crashes,
-        seen.partitions,
-        seen.stalls,
-        seen.failed_syncs,
-        seen.installs,
-        seen.purges,
-        seen.lost_writes,
-    ];
-    assert!(counts.iter().all(|count| *count > SEEDS / 10), "{summary}");
-    assert_eq!(
-        seen.rejected_appends, 0,
-        "receivers reject nothing that a correct leader sends"
-    );
-    for topology in [Topology::Three, Topology::Five, Topology::ThreeAndLearner] {
-        assert!(
-            (0..SEEDS)
-                .filter(|seed| Knobs::draw(*seed).topology == topology)
-                .count() as u64
-                > SEEDS / 10,
-            "{topology:?}"
-        );
-    }
-    assert!(
-        seen.terms > 3 * SEEDS && seen.acknowledged > 50 * SEEDS,
-        "{summary}"
-    );
-}
-
 mod slow {
     use super::*;
 
@@ -70,5 +34,45 @@ mod slow {
         );
         assert_eq!(one, again);
         assert_ne!(one.hash, other.hash);
+    }
+}
+
+mod exhaustive {
+    use super::*;
+
+    #[test]
+    fn campaign_passes_and_covers_each_fault() {
+        let summary = simulate_all(0..SEEDS, 2, None, |_| ()).unwrap();
+        assert!(summary.failed.is_empty(), "{:#?}", summary.failed);
+        assert_eq!((summary.seeds, summary.twice), (SEEDS, 2));
+        let seen = summary.counts;
+        // A campaign in which nothing happens proves nothing.
+        let counts = [
+            seen.crashes,
+            seen.partitions,
+            seen.stalls,
+            seen.failed_syncs,
+            seen.installs,
+            seen.purges,
+            seen.lost_writes,
+        ];
+        assert!(counts.iter().all(|count| *count > SEEDS / 10), "{summary}");
+        assert_eq!(
+            seen.rejected_appends, 0,
+            "receivers reject nothing that a correct leader sends"
+        );
+        for topology in [Topology::Three, Topology::Five, Topology::ThreeAndLearner] {
+            assert!(
+                (0..SEEDS)
+                    .filter(|seed| Knobs::draw(*seed).topology == topology)
+                    .count() as u64
+                    > SEEDS / 10,
+                "{topology:?}"
+            );
+        }
+        assert!(
+            seen.terms > 3 * SEEDS && seen.acknowledged > 50 * SEEDS,
+            "{summary}"
+        );
     }
 }

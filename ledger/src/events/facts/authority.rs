@@ -82,10 +82,9 @@ pub(super) fn agent(
         else {
             break;
         };
-        facts.owned =
-            products::registration(writes, (&event.tenant_id, &session.agent_id), version)?
-                .as_ref()
-                .is_some_and(AgentRow::is_owned);
+        facts.owned = products::registration(writes, &event.tenant_id, &session.agent_id, version)?
+            .as_ref()
+            .is_some_and(AgentRow::is_owned);
     }
 
     Ok(state)

@@ -88,7 +88,8 @@ impl CallTotalsRow {
     pub(super) fn open(
         ledger: &Ledger,
         writes: &WriteSet<'_>,
-        (tenant, scope): (&str, &[u8]),
+        tenant: &str,
+        scope: &[u8],
         first: EntryIndex,
     ) -> Result<Self, StoreFault> {
         let key = sets::call_totals(scope, first);

@@ -129,7 +129,8 @@ pub(super) fn first_report(
     ledger: &Ledger,
     writes: &mut WriteSet<'_>,
     event: &v1::Event,
-    (tenant, scope): (&str, &[u8]),
+    tenant: &str,
+    scope: &[u8],
     intent: Option<&IntentRecord>,
 ) -> Result<Option<FirstReport>, StoreFault> {
     if let Some(intent) = intent {
@@ -146,13 +147,20 @@ pub(super) fn first_report(
     // live events, so they are only searched.
     if event.history {
         let live = key::scoped(&event.tenant_id, &session.session_id);
-        let live = (&*event.tenant_id, &session_scope::find(writes, &live)?[..]);
-        if let Some(first) = first_of_intent(ledger, writes, event, live, Recording::No)? {
+        let live = session_scope::find(writes, &live)?;
+        if let Some(first) = first_of_intent(
+            ledger,
+            writes,
+            event,
+            &event.tenant_id,
+            &live,
+            Recording::No,
+        )? {
             return Ok(Some(first));
         }
     }
 
-    first_of_intent(ledger, writes, event, (tenant, scope), Recording::Yes)
+    first_of_intent(ledger, writes, event, tenant, scope, Recording::Yes)
 }
 
 /// An outcome is a duplicate if its intent was one, and the call's first report no longer awaits an
@@ -189,7 +197,8 @@ fn first_of_intent(
     ledger: &Ledger,
     writes: &mut WriteSet<'_>,
     event: &v1::Event,
-    (tenant, scope): (&str, &[u8]),
+    tenant: &str,
+    scope: &[u8],
     recording: Recording,
 ) -> Result<Option<FirstReport>, StoreFault> {
     let Some(Body::ActionIntent(intent)) = &event.body else {

@@ -50,7 +50,8 @@ pub(super) fn find_for_outcome(
     ledger: &mut Ledger,
     writes: &WriteSet<'_>,
     event: &v1::Event,
-    (tenant, scope): (&str, &[u8]),
+    tenant: &str,
+    scope: &[u8],
 ) -> Result<Option<IntentRecord>, StoreFault> {
     let Some(Body::ActionOutcome(outcome)) = &event.body else {
         return Ok(None);

@@ -70,7 +70,8 @@ impl SessionState {
     pub(super) fn open(
         tx: &mut Tx<'_, '_>,
         event: &v1::Event,
-        (tenant, agent): (&str, &str),
+        tenant: &str,
+        agent: &str,
         slot: Option<Slot>,
         now: UnixNanos,
     ) -> Result<Option<Self>, StoreFault> {

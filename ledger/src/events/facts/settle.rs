@@ -124,8 +124,8 @@ impl Observation<'_> {
             return Ok(false);
         }
 
-        let own = (&*facts_tenant(self.event), &self.session_scope[..]);
-        let row = CallTotalsRow::open(ledger, writes, own, first.index)?;
+        let tenant = facts_tenant(self.event);
+        let row = CallTotalsRow::open(ledger, writes, &tenant, &self.session_scope, first.index)?;
         let was_denied = first
             .decision
             .as_ref()

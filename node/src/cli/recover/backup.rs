@@ -276,7 +276,7 @@ pub fn rebuild_shared_log(arguments: &SharedLogArgs) -> Result<String, NodeError
     EndedLog::rebuild(&rebuilt, &end, true, |empty| {
         Ok::<_, NodeError>(backup.replay(empty, &sizes, || false)?)
     })?;
-    shared.add((&rebuilt, &end), "rebuilt", || true, || ())?;
+    shared.add(&rebuilt, &end, "rebuilt", || true, || ())?;
     Ok(format!(
         "Log {log} is in {path}, with {} entries. The nodes attach it by themselves.",
         logs::within(end.size)

@@ -482,7 +482,7 @@ impl Store for FrozenState<'_> {
             )
         };
         self.layers_of(table)
-            .scan((table, range, direction, limit), below)
+            .scan(table, range, direction, limit, below)
     }
 }
 

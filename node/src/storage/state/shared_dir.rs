@@ -89,7 +89,8 @@ impl SharedDir {
     /// progress. A failure leaves no finished copy.
     pub(crate) fn add(
         &self,
-        (own, end): (&Path, &v1::Predecessor),
+        own: &Path,
+        end: &v1::Predecessor,
         writer: &str,
         is_wanted: impl Fn() -> bool,
         step: impl Fn(),

@@ -86,7 +86,7 @@ pub(super) async fn run(
         );
     }
 
-    let changes = RuleChanges::between((active_set.as_ref(), &active_maps), (&set, &maps));
+    let changes = RuleChanges::between(active_set.as_ref(), &active_maps, &set, &maps);
     if arguments.rules.observes() && !arguments.demote {
         ensure!(
             changes.weakened.is_empty(),

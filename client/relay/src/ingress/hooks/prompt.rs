@@ -37,10 +37,14 @@ pub(super) async fn record(
     let ids = CallIds::new(agent, &input);
 
     // Codex gives the directory of a command as its hook's, so a call does not show the project.
-    let sessions = (ids.session.as_str(), ids.parent_session.as_str());
     tenant
         .sessions
-        .record_directory(caller, sessions, input.cwd.as_deref())
+        .record_directory(
+            caller,
+            &ids.session,
+            &ids.parent_session,
+            input.cwd.as_deref(),
+        )
         .await?;
 
     let is_scheduled = !input.is_typed()

@@ -102,115 +102,120 @@ fn attributes(traces: &str) -> BTreeMap<String, BTreeMap<String, String>> {
         .collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn exhaustive_with_recordings_live_findings_match_import() {
-    let root = in_checkout("");
-    let (data, mut traces) = (
-        proofline_cluster::recordings::airline_runs().unwrap(),
-        String::new(),
-    );
-    flate2::read::GzDecoder::new(fs::File::open(&data).unwrap())
-        .read_to_string(&mut traces)
-        .unwrap();
-    let imported = alerting(&root).await;
-    let plan = imported.world.plan();
-    PlannedRelay::add(
-        plan,
-        RelaySettings {
-            name: "importer",
-            ..Default::default()
-        },
-    )
-    .await
-    .unwrap();
-    let import = |options: &[&str]| {
-        let mut command = program("proofline");
-        command
-            .arg("--profile")
-            .arg(plan.profile("importer"))
-            .args(["event", "import", "otlp"])
-            .arg(&data);
-        command.args([
-            "--tenant",
-            TENANT,
-            "--issuer",
-            "https://idp.airline.example",
-            "--subjects",
-            "as-given",
-            "--tools",
-        ]);
-        command
-            .arg(root.join("client/rules/airline-tools.toml"))
-            .args(options)
-            .output()
-            .unwrap()
-    };
-    assert!(
-        String::from_utf8_lossy(&import(&[]).stderr).contains("may not mark events as history"),
-        "it is registered as a relay"
-    );
-    let output = import(&["--history-after", "never"]);
-    assert!(output.status.success(), "{output:?}");
+mod exhaustive {
+    use super::*;
 
-    let expected = findings(&imported).await;
-    let events = String::from_utf8(import(&["--dry-run"]).stdout).unwrap();
-    drop(imported);
-
-    let live = alerting(&root).await;
-    let (spans, mut reports) = (attributes(&traces), Vec::new());
-    for line in events.lines() {
-        let event: Value = serde_json::from_str(line).unwrap();
-        let (id, by) = (
-            event["correlation"]["span_id"].as_str().unwrap(),
-            &event["attribution"],
+    #[tokio::test(flavor = "multi_thread")]
+    async fn with_recordings_live_findings_match_import() {
+        let root = in_checkout("");
+        let (data, mut traces) = (
+            proofline_cluster::recordings::airline_runs().unwrap(),
+            String::new(),
         );
-        let mut request = json!({ "session": event["session"]["session_id"], "subject": by["initiator"]["subject"], "agent": by["agent"]["agent_id"] });
-        let content = |name: &str| spans[id].get(&format!("gen_ai.tool.call.{name}")).cloned();
-        if let Some(intent) = event.get("action_intent") {
-            if !reports.is_empty() {
-                assert_eq!(
-                    live.call(
-                        "POST",
-                        "/v1/events",
-                        &json!({ "events": std::mem::take(&mut reports) })
-                    )
-                    .await
-                    .0,
-                    202
-                );
-            }
-            (request["id"], request["tool"], request["timeout_ms"]) =
-                (id.into(), intent["tool"]["name"].clone(), 30_000.into());
-            request["arguments"] = serde_json::from_str(&content("arguments").unwrap()).unwrap();
-            let answer = live.call("POST", "/v1/ask", &request).await.1;
-            assert_eq!(answer["go"], true, "{answer}");
-        } else if let Some(outcome) = event.get("action_outcome") {
-            let status = outcome["status"]
-                .as_str()
+        flate2::read::GzDecoder::new(fs::File::open(&data).unwrap())
+            .read_to_string(&mut traces)
+            .unwrap();
+        let imported = alerting(&root).await;
+        let plan = imported.world.plan();
+        PlannedRelay::add(
+            plan,
+            RelaySettings {
+                name: "importer",
+                ..Default::default()
+            },
+        )
+        .await
+        .unwrap();
+        let import = |options: &[&str]| {
+            let mut command = program("proofline");
+            command
+                .arg("--profile")
+                .arg(plan.profile("importer"))
+                .args(["event", "import", "otlp"])
+                .arg(&data);
+            command.args([
+                "--tenant",
+                TENANT,
+                "--issuer",
+                "https://idp.airline.example",
+                "--subjects",
+                "as-given",
+                "--tools",
+            ]);
+            command
+                .arg(root.join("client/rules/airline-tools.toml"))
+                .args(options)
+                .output()
                 .unwrap()
-                .trim_start_matches("OUTCOME_STATUS_")
-                .to_ascii_lowercase();
-            let report = json!({ "status": status, "result": content("result") });
-            assert_eq!(
-                live.call("POST", &format!("/v1/ask/{id}/outcome?wait=1"), &report)
-                    .await
-                    .0,
-                200
+        };
+        assert!(
+            String::from_utf8_lossy(&import(&[]).stderr).contains("may not mark events as history"),
+            "it is registered as a relay"
+        );
+        let output = import(&["--history-after", "never"]);
+        assert!(output.status.success(), "{output:?}");
+
+        let expected = findings(&imported).await;
+        let events = String::from_utf8(import(&["--dry-run"]).stdout).unwrap();
+        drop(imported);
+
+        let live = alerting(&root).await;
+        let (spans, mut reports) = (attributes(&traces), Vec::new());
+        for line in events.lines() {
+            let event: Value = serde_json::from_str(line).unwrap();
+            let (id, by) = (
+                event["correlation"]["span_id"].as_str().unwrap(),
+                &event["attribution"],
             );
-        } else if let Some(kind) = ["run_started", "run_ended", "intent_declared", "model_call"]
-            .into_iter()
-            .find(|kind| event.get(kind).is_some())
-        {
-            request[kind] = event[kind].clone();
-            reports.push(request);
+            let mut request = json!({ "session": event["session"]["session_id"], "subject": by["initiator"]["subject"], "agent": by["agent"]["agent_id"] });
+            let content = |name: &str| spans[id].get(&format!("gen_ai.tool.call.{name}")).cloned();
+            if let Some(intent) = event.get("action_intent") {
+                if !reports.is_empty() {
+                    assert_eq!(
+                        live.call(
+                            "POST",
+                            "/v1/events",
+                            &json!({ "events": std::mem::take(&mut reports) })
+                        )
+                        .await
+                        .0,
+                        202
+                    );
+                }
+                (request["id"], request["tool"], request["timeout_ms"]) =
+                    (id.into(), intent["tool"]["name"].clone(), 30_000.into());
+                request["arguments"] =
+                    serde_json::from_str(&content("arguments").unwrap()).unwrap();
+                let answer = live.call("POST", "/v1/ask", &request).await.1;
+                assert_eq!(answer["go"], true, "{answer}");
+            } else if let Some(outcome) = event.get("action_outcome") {
+                let status = outcome["status"]
+                    .as_str()
+                    .unwrap()
+                    .trim_start_matches("OUTCOME_STATUS_")
+                    .to_ascii_lowercase();
+                let report = json!({ "status": status, "result": content("result") });
+                assert_eq!(
+                    live.call("POST", &format!("/v1/ask/{id}/outcome?wait=1"), &report)
+                        .await
+                        .0,
+                    200
+                );
+            } else if let Some(kind) = ["run_started", "run_ended", "intent_declared", "model_call"]
+                .into_iter()
+                .find(|kind| event.get(kind).is_some())
+            {
+                request[kind] = event[kind].clone();
+                reports.push(request);
+            }
         }
+        live.delivered().await;
+        assert!(
+            OF_RECORDS
+                .iter()
+                .all(|rule| expected.keys().any(|(found, _)| found == rule)),
+            "{expected:?}"
+        );
+        assert_eq!(findings(&live).await, expected);
     }
-    live.delivered().await;
-    assert!(
-        OF_RECORDS
-            .iter()
-            .all(|rule| expected.keys().any(|(found, _)| found == rule)),
-        "{expected:?}"
-    );
-    assert_eq!(findings(&live).await, expected);
 }

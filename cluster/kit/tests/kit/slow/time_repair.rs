@@ -121,7 +121,7 @@ impl Timeline {
         let mut lineage = self
             .kit
             .client("auditor")
-            .trace(policy(&self.kit), request)
+            .query(policy(&self.kit), request)
             .await
             .unwrap();
 

@@ -102,7 +102,10 @@ impl Layers {
     /// database.
     pub(super) fn scan(
         &self,
-        (table, range, direction, limit): (Table, KeyRange<'_>, Direction, usize),
+        table: Table,
+        range: KeyRange<'_>,
+        direction: Direction,
+        limit: usize,
         below: impl FnOnce(usize) -> Result<Vec<Row>, StoreFault>,
     ) -> Result<Vec<Row>, StoreFault> {
         let rows = self.0.iter().flat_map(|layer| layer.table(table).iter());

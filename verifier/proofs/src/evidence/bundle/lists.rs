@@ -53,7 +53,8 @@ impl<'a> PageBasis<'a> {
     /// Checks the collectors of a verified page, and adds it to `lists`.
     pub(super) fn add(
         &self,
-        (page, mut verified): (&v1::LineagePage, VerifiedPage),
+        page: &v1::LineagePage,
+        mut verified: VerifiedPage,
         entries: &mut EntryVerifier<'_>,
         lists: &mut ProvenLists,
     ) -> Result<(), PageError> {
@@ -84,7 +85,7 @@ pub(super) fn verify(
         answer.take_if(|_| page.number == 0);
         let begin = || AnswerVerifier::new(basis.checkpoint.clone().into_owned(), basis.note);
         let verified = answer.get_or_insert_with(begin).push(&page)?;
-        basis.add((&page, verified), entries, lists)?;
+        basis.add(&page, verified, entries, lists)?;
     }
     Ok(())
 }

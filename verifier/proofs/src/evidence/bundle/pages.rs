@@ -129,7 +129,7 @@ impl<'a, 'e> PageVerifier<'a, 'e> {
             let verified = span.push(&page, &basis.checkpoint, basis.note)?;
 
             if walk.is_some() {
-                basis.add((&page, verified), self.entries, &mut lists)?;
+                basis.add(&page, verified, self.entries, &mut lists)?;
             } else {
                 self.entries.verify_page(
                     &page,

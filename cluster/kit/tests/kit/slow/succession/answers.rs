@@ -107,7 +107,7 @@ async fn ask(kit: &Kit, identity: &str, question: &v1::LineageQuestion) -> Vec<T
     };
     let (mut answer, mut pages) = (
         kit.client(identity)
-            .trace(policy(kit), request)
+            .query(policy(kit), request)
             .await
             .unwrap(),
         Vec::new(),

@@ -227,39 +227,6 @@ async fn every_view_shows_the_same_reconciliation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn exhaustive_lineage_links_person_and_record_offline() {
-    let story = imported_story().await;
-    let kit = &story.site.kit;
-    let with_derived = &json(kit, "review unasked --class after-denial")["accesses"];
-
-    let down = text(kit, "lineage --person 00u1 --direction down --output json");
-    for session in column(with_derived, "session_id") {
-        let up = text(
-            kit,
-            &format!("lineage --session {session} --direction up --output json"),
-        );
-        assert!(
-            down.contains(&session) && up.contains("00u1") && !up.contains("00u2"),
-            "{up}"
-        );
-
-        text(
-            kit,
-            &format!(
-                "evidence export --session {session} --direction up --force --out ./up.evidence.zip"
-            ),
-        );
-        assert_verifies(kit, "verify_evidence.py", "up.evidence.zip", "complete");
-    }
-
-    text(
-        kit,
-        "evidence export --person 00u1 --direction down --out ./down.evidence.zip",
-    );
-    assert_verifies(kit, "verify_evidence.py", "down.evidence.zip", "complete");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn only_a_target_confirms_a_call() {
     let story = Story::play().await;
     let kit = &story.site.kit;
@@ -478,5 +445,42 @@ async fn only_a_served_deviation_hides_a_confirmed_call() {
         let mut seen = column(&json(kit, "log calls --agent agent-1")["calls"], "target");
         seen.retain(|it| it != "not-seen");
         assert_eq!(seen, [expected]);
+    }
+}
+
+mod exhaustive {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn lineage_links_person_and_record_offline() {
+        let story = imported_story().await;
+        let kit = &story.site.kit;
+        let with_derived = &json(kit, "review unasked --class after-denial")["accesses"];
+
+        let down = text(kit, "lineage --person 00u1 --direction down --output json");
+        for session in column(with_derived, "session_id") {
+            let up = text(
+                kit,
+                &format!("lineage --session {session} --direction up --output json"),
+            );
+            assert!(
+                down.contains(&session) && up.contains("00u1") && !up.contains("00u2"),
+                "{up}"
+            );
+
+            text(
+                kit,
+                &format!(
+                    "evidence export --session {session} --direction up --force --out ./up.evidence.zip"
+                ),
+            );
+            assert_verifies(kit, "verify_evidence.py", "up.evidence.zip", "complete");
+        }
+
+        text(
+            kit,
+            "evidence export --person 00u1 --direction down --out ./down.evidence.zip",
+        );
+        assert_verifies(kit, "verify_evidence.py", "down.evidence.zip", "complete");
     }
 }
