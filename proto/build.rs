@@ -33,6 +33,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let public = [
         "proofline/v1/event.proto",
         "proofline/v1/severity.proto",
+        "proofline/v1/approver.proto",
         "proofline/v1/containment.proto",
         "proofline/v1/outlet.proto",
         "proofline/v1/passkey.proto",

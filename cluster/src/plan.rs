@@ -383,6 +383,7 @@ impl Plan {
                 public_key: public(&key),
                 roles: vec![role.into()],
                 subject: name.to_owned(),
+                groups: Vec::new(),
             });
         }
 

@@ -187,6 +187,14 @@ fn check_expiry(now: UnixNanos, expires: u64) -> Result<(), Refusal> {
     }
 }
 
+/// Returns whether a member of a group may sign a command. Its handler checks the group.
+fn is_answer(action: &Action) -> bool {
+    matches!(
+        action,
+        Action::ResolveApproval(_) | Action::WithdrawApproval(_)
+    )
+}
+
 /// Checks the signers, and returns the number of distinct operators.
 fn check_authority(
     writes: &WriteSet<'_>,
@@ -210,7 +218,8 @@ fn check_authority(
         let Some(key) = key.filter(|key| key.public_key == signature.public_key) else {
             return Err(Refusal::UnknownOperator(signature.operator_id.clone()).into());
         };
-        if !key.roles.contains(&needed.role.into()) {
+        let may_approve = is_answer(&command.action) && !key.groups.is_empty();
+        if !key.roles.contains(&needed.role.into()) && !may_approve {
             return Err(Refusal::OperatorLacksRole {
                 operator: signature.operator_id.clone(),
             }

@@ -71,7 +71,8 @@ pub use reads::payloads::{CommittedPayload, Retention, RetentionStatus, WrongPay
 pub use reads::session_proof::{SessionAt, session_at, session_entries, session_path};
 pub use reads::{listing, outlets, payloads};
 pub use rules::{
-    Consequence, ENGINE, ImpossibleLiteral, Mode, Rule, RuleFault, RuleProblem, RuleSet,
+    ComparedText, Consequence, ENGINE, ImpossibleLiteral, Mode, Rule, RuleFault, RuleProblem,
+    RuleSet,
 };
 pub use state::Ledger;
 pub use state::approval_scope::{approval_scope, can_be_chosen as can_have_scope};

@@ -190,6 +190,12 @@ pub const REQUEST_KEPT_NS: u64 = 24 * 3_600 * 1_000_000_000;
 pub const OPEN_REQUEST_KEPT_NS: u64 = 7 * REQUEST_KEPT_NS;
 /// How long the ledger remembers a denied or held call beyond the end of its log, from the call on.
 pub const BLOCKED_CALL_KEPT_NS: u64 = 30 * 24 * 3_600 * 1_000_000_000;
+/// Most daily counters that one agent has created and that have not run out.
+pub const DAY_COUNTERS_MAX: u64 = 1_000_000;
+/// Most groups of one key or passkey.
+pub const GROUPS_MAX: usize = 16;
+/// Most people of a group that a rule can need.
+pub const QUORUM_MAX: u32 = 9;
 /// The newest events whose facts a node keeps, for a simulation of rules without a replay.
 pub const RECENT_EVENTS_MAX: usize = 20_000;
 
@@ -205,6 +211,7 @@ macro_rules! adjustable {
 adjustable! {
     agent_set_max: u64 = AgentSet or AGENT_SET_MAX;
     containment_targets_max: usize = ContainmentTargets or CONTAINMENT_TARGETS_MAX;
+    day_counters_max: u64 = DayCounters or DAY_COUNTERS_MAX;
     holds_looked_at_max: usize = HoldsLookedAt or HOLDS_LOOKED_AT_MAX;
     lineage_states_max: usize = LineageStates or LINEAGE_STATES_MAX;
     outbox_max: u64 = Outbox or OUTBOX_MAX;

@@ -28,7 +28,7 @@ use foldhash::HashMap;
 use proofline_format::matches_glob;
 use proofline_proto::{feature::Feature, v1};
 
-pub(crate) use annotations::Approver;
+pub(crate) use annotations::{Approver, is_group_name};
 pub use annotations::{Consequence, Mode, Rule};
 use attributes::{Attribute, BASE_SCHEMA, SCHEMA};
 use check::CheckedPolicy;
@@ -36,7 +36,7 @@ use exception::Exception;
 pub use fault::{RuleFault, RuleProblem};
 use guard::Guard;
 pub(crate) use input::RuleInput;
-pub use literals::ImpossibleLiteral;
+pub use literals::{ComparedText, ImpossibleLiteral};
 
 use crate::crypto::hash::{Hash, rule_set_digest};
 use crate::ids::UnixNanos;
@@ -99,6 +99,7 @@ struct Candidate {
     attributes: Vec<&'static Attribute>,
     /// See [`Attribute::is_of_person`].
     tests_person: bool,
+    has_group: bool,
 }
 
 impl Candidate {
@@ -234,7 +235,10 @@ impl RuleSet {
             .iter()
             .filter(|it| match it.exception {
                 Some(_) => it.rule.stops(),
-                None => matches!(Approver::from_policy(&it.policy), Ok(Approver::Initiator)),
+                None => matches!(
+                    Approver::from_policy(&it.policy, version),
+                    Ok(Approver::Initiator)
+                ),
             })
             .map(|it| it.rule.id.clone())
             .collect();
@@ -250,6 +254,7 @@ impl RuleSet {
                 policies: check::with_permit(it.policy)?,
                 attributes: it.attributes,
                 tests_person: it.tests_person,
+                has_group: it.rule.quorum.is_some(),
             });
             rules.insert(it.rule.id.clone(), it.rule);
         }
@@ -442,12 +447,20 @@ impl RuleSet {
     fn matches<'a>(&'a self, input: RuleInput<'_>) -> impl Iterator<Item = (&'a Rule, FireReason)> {
         let action_rules = self.by_action.get(input.facts.action.as_str());
         action_rules.into_iter().flat_map(move |action_rules| {
-            self.for_action(action_rules)
-                .filter(move |candidate| candidate.guard.may_match(input))
-                .filter_map(move |candidate| {
-                    let because = self.evaluate_rule(&action_rules.uid, candidate, input)?;
-                    Some((self.rules.get(&candidate.id)?, because))
-                })
+            self.for_action(action_rules).filter_map(move |candidate| {
+                // A scope comes from an earlier approval, which the group need not have given.
+                let is_covered = input.facts.approval_covers() || input.facts.scope_covers();
+                let unscoped =
+                    (candidate.has_group && is_covered).then(|| without_scopes(input.facts));
+                let facts = unscoped.as_ref().unwrap_or(input.facts);
+                let input = RuleInput { facts, ..input };
+
+                if !candidate.guard.may_match(input) {
+                    return None;
+                }
+                let because = self.evaluate_rule(&action_rules.uid, candidate, input)?;
+                Some((self.rules.get(&candidate.id)?, because))
+            })
         })
     }
 
@@ -496,6 +509,15 @@ impl RuleSet {
         // No schema is needed: the attributes are the schema's, minus those that the rule does not
         // read.
         Request::new(agent, action.clone(), session, context, None).ok()
+    }
+}
+
+/// Returns the facts that a call would have if no approval covered it.
+pub(crate) fn without_scopes(facts: &v1::Facts) -> v1::Facts {
+    v1::Facts {
+        approval_covers: Some(false),
+        scope_covers: Some(false),
+        ..facts.clone()
     }
 }
 

@@ -195,9 +195,14 @@ features! {
         WorkloadFacts,
     }
     7 => {
+        /// A rule can name a group of approvers, and how many of them it needs.
+        ApproverGroups,
         /// A containment covers the sessions that a hand-off began, those below one that was too deep,
         /// and an instance under its product's name.
         ContainmentFollowsWork,
+        /// Rules can read the amounts and records of the last day, and requested records count until their
+        /// outcome.
+        DailyLimits,
         /// A rule that fails to evaluate stops the call, if it would have stopped a match.
         ErrorsStop,
         /// A report that contradicts its session is recorded, and a seal is refused while calls are open.
@@ -222,6 +227,8 @@ features! {
         UnknownFacts,
         /// Audit packs have layout 6, in which a call and its repeats are one row.
         WholeCallTables,
+        /// An outcome can pack further accesses, and a cut names the scheme of what it leaves out.
+        WholeLists,
     }
 }
 

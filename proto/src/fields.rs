@@ -59,6 +59,7 @@ mod tests {
             public_key: vec![0xab, 1],
             roles: vec![v1::OperatorRole::Registrar.into(), 99],
             subject: String::new(),
+            groups: Vec::new(),
         };
         let fields = Fields::from_action(&Action::RegisterOperator(v1::RegisterOperator {
             operator: Some(operator),

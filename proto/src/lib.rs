@@ -4,6 +4,7 @@
 //! This crate holds no decision logic. `docs/reference/formats.md` specifies what the messages mean
 //! and which bytes are hashed and signed. The types are generated from this crate's `.proto` files.
 
+mod approver;
 pub mod built_in;
 pub mod canonical;
 pub mod content;
@@ -17,6 +18,7 @@ pub mod logs;
 pub mod nested;
 mod operator_decision;
 pub mod outline;
+pub mod packed;
 mod passkey;
 mod reason;
 pub mod relayed;

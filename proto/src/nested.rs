@@ -34,7 +34,12 @@ impl v1::SignedCommand {
 
 impl v1::RecordedEvent {
     pub fn decode_event(&self) -> Result<v1::Event, DecodeError> {
-        v1::Event::decode(&self.event[..])
+        let mut event = v1::Event::decode(&self.event[..])?;
+        #[allow(deprecated, reason = "prost has no other way to report a nested field")]
+        event
+            .unpack_accesses()
+            .map_err(|error| DecodeError::new(error.to_string()))?;
+        Ok(event)
     }
 }
 

@@ -5,7 +5,7 @@ use prost::Message as _;
 use crate::v1::{self, command::Action, entry_core::Body};
 
 impl v1::OperatorDecision {
-    /// Returns `None` unless the entry is a command. Only decisions on approvals, containments and
+    /// Returns `None` unless the entry is a command. Only decisions on approvals, rules, containments and
     /// agents get their reason.
     pub fn new(index: u64, committed_unix_ns: u64, body: &Body) -> Option<Self> {
         let Body::Command(signed) = body else {
@@ -14,6 +14,7 @@ impl v1::OperatorDecision {
         let reason = match v1::Command::decode(signed.command.as_slice()).ok()?.action {
             Some(Action::ResolveApproval(it)) => it.reason,
             Some(Action::WithdrawApproval(it)) => it.reason,
+            Some(Action::ActivateRules(it)) => it.reason,
             Some(Action::Contain(it)) => it.reason,
             Some(Action::Release(it)) => it.reason,
             Some(Action::ChangeAgentState(it)) => it.reason,

@@ -236,6 +236,11 @@ reasons! {
     /// Code: PERMISSION_DENIED. Retry: later: after `proofline access operator register` with
     /// `--person`, which takes two registrars.
     ApproverWithoutSubject = "APPROVER_WITHOUT_SUBJECT",
+    /// A rule names a group of approvers. The signers do not count for it, or the group has too few
+    /// members.
+    ///
+    /// Code: FAILED_PRECONDITION. Retry: no: the message says who is needed.
+    ApproversNeeded = "APPROVERS_NEEDED",
     /// A legal hold covers the subject. The response names the hold, and the entry that records the
     /// request.
     ///

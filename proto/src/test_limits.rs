@@ -17,6 +17,7 @@ thread_local! {
 pub enum Limit {
     AgentSet,
     ContainmentTargets,
+    DayCounters,
     HoldsLookedAt,
     LineageStates,
     Outbox,

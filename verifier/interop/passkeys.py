@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, utils
 Message = dict[str, Any]
 
 P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
+ALLOW = 1
 COMMAND_LIFE_MAX_NS = 300 * 10**9
 COMMANDS = ("resolve_approval", "withdraw_approval", "contain", "open_incident", "advance_incident")
 PRESENT_AND_VERIFIED = 0x05
@@ -18,6 +19,16 @@ PRESENT_AND_VERIFIED = 0x05
 
 def credential_id(registration: Message) -> bytes:
     return registration["passkey"]["credential_id"] if registration["passkey"] else b""
+
+
+def may_answer(operator_id: str, signer: Message, has_role: bool, command: Message) -> bool:
+    action = command["one_of"]
+    if action == "resolve_approval" and command[action]["approvers"]:
+        groups = signer["groups"] + ([""] if has_role else [])
+        own = [it for it in command[action]["approvers"] if it["operator_id"] == operator_id]
+        return bool(own) and all(it["group"] in groups and it["subject"] == signer["subject"] for it in own)
+    is_refusal = action == "withdraw_approval" or (action == "resolve_approval" and command[action]["verdict"] != ALLOW)
+    return has_role or (is_refusal and bool(signer["groups"]))
 
 
 def may_sign(registration: Message, signed: Message, command: Message, committed_unix_ns: int) -> bool:
@@ -30,7 +41,7 @@ def may_sign(registration: Message, signed: Message, command: Message, committed
         named is not None
         and named["tenant_id"] != "*"
         and any(
-            it["tenant_id"] == named["tenant_id"] and (is_confirmation or not it["confirms_only"])
+            it["tenant_id"] == named["tenant_id"] and (is_confirmation or may_answer(registration["operator_id"], it, not it["confirms_only"], command))
             for it in registration["tenants"]
         )
         and len(signed["signatures"]) == 1

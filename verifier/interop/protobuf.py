@@ -1,4 +1,6 @@
 """A minimal protobuf reader for the messages of docs/FORMATS.md section 6, which refuses what is not canonical (section 5)."""
+import zlib
+
 from formats import B, F64, M, S, U, message
 
 
@@ -7,6 +9,7 @@ class NotCanonical(Exception):
 
 
 BATCH_POSITION = message("BatchPosition")
+ACTION_OUTCOME = message("ActionOutcome")
 COMMAND = message("Command")
 ENTRY = message("Entry")
 ENTRY_CORE = message("EntryCore")
@@ -101,3 +104,18 @@ def varint(data, at):
             if (byte == 0 and shift > 7) or value >= 1 << 64:
                 raise NotCanonical("a number is not in its shortest form")
             return value, at
+
+
+def unpack_accesses(outcome):
+    if not outcome["packed_accesses"]:
+        return
+    stream = zlib.decompressobj(wbits=-15)
+    try:
+        inflated = stream.decompress(outcome["packed_accesses"], 262_145)
+    except zlib.error as error:
+        raise NotCanonical("packed accesses") from error
+    rest = decode(ACTION_OUTCOME, inflated)
+    has_other_fields = any(value for name, value in rest.items() if name != "accesses")
+    if not stream.eof or stream.unused_data or len(inflated) > 262_144 or len(rest["accesses"]) > 1_024 or has_other_fields:
+        raise NotCanonical("packed accesses")
+    outcome["accesses"] += rest["accesses"]

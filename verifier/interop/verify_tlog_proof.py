@@ -346,6 +346,8 @@ class Entry:
                 raise NotCanonical("no body")
             self.body = self.core[self.kind]
             self.event = decode(protobuf.EVENT, self.body["event"]) if self.kind == "event" else None
+            if self.event and self.event["one_of"] == "action_outcome":
+                protobuf.unpack_accesses(self.event["action_outcome"])
         except NotCanonical as error:
             raise Undecided(check, error) from error
         self.index, self.session = self.core["index"], self.core["session"]
@@ -499,9 +501,12 @@ class Registry:
             if signature["passkey"] is not None:
                 self.check_passkey(entry, command, signature)
                 continue
-            self.check_signer(entry.index, signature, role)
+            self.check_signer(entry.index, signature, role, command)
             if len(signed["nonce"]) != 16 or not is_signed(signature["public_key"], command_bytes(signed), signature["signature"]):
                 raise Wrong(self.CHECK, "forged")
+        named = {it["operator_id"] for it in command[action]["approvers"]} if action == "resolve_approval" else set()
+        if named - {signature["operator_id"] for signature in signed["signatures"]}:
+            raise Wrong(self.CHECK, "an approver has not signed")
         if len({signature["public_key"] for signature in signed["signatures"]}) < needed:
             raise Wrong(self.CHECK, "too few signers")
         return action, command[action]
@@ -516,13 +521,15 @@ class Registry:
         if len(signed["nonce"]) != 16 or not passkeys.is_signed(found[0]["passkey"], command_bytes(signed), signature):
             raise Wrong(self.CHECK, "forged")
 
-    def check_signer(self, index, signature, role):
+    def check_signer(self, index, signature, role, command):
         change = self.before(self.operators, signature["operator_id"], index)
         if change is None:
             raise Undecided(self.CHECK, f"unknown operator {signature['operator_id']}")
         operator = change[1]
-        if operator is None or operator["public_key"] != signature["public_key"] or role not in operator["roles"]:
-            raise Wrong(self.CHECK, "revoked, another key, or another role")
+        if operator is None or operator["public_key"] != signature["public_key"]:
+            raise Wrong(self.CHECK, "revoked, or another key")
+        if not passkeys.may_answer(operator["operator_id"], operator, role in operator["roles"], command):
+            raise Wrong(self.CHECK, "another role")
 
 
 def verify_session_evidence(data, policy, held, read_checkpoint):

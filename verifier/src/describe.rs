@@ -379,6 +379,12 @@ fn command(signed: &v1::SignedCommand, entry: &LogEntry) -> String {
                 resolution.intent_index
             )
         }
+        Some(Action::ResolveApproval(resolution)) if resolution.partial => {
+            format!(
+                "one of the approvals that entry {} needs given in",
+                resolution.intent_index
+            )
+        }
         Some(Action::ResolveApproval(resolution)) if resolution.verdict() == v1::Verdict::Allow => {
             format!("approval of entry {} granted in", resolution.intent_index)
         }

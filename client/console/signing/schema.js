@@ -73,6 +73,15 @@ export const COMMAND = {
       "Also later calls with the same person, agent, tool, outline and resources, until",
       "time",
     ),
+    10: {
+      ...message("Approver", {
+        1: field("Approver"),
+        2: field("Their subject"),
+        3: field("Approves for the group"),
+      }),
+      isRepeated: true,
+    },
+    11: field("Others must approve too", "flag"),
   }),
   [WITHDRAW_APPROVAL]: message("Withdraw an approval", {
     ...REQUEST,

@@ -157,5 +157,7 @@ fn confirmation_of(request: &Approval) -> Action {
         reason: "own call".to_owned(),
         confirmation: true,
         scope_until_unix_ns: 0,
+        approvers: Vec::new(),
+        partial: false,
     })
 }

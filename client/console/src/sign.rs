@@ -3,6 +3,7 @@
 
 mod passkey;
 
+use proofline_views::approval::{PARTIAL_APPROVAL_LIFE, Signers};
 use std::{sync::Mutex, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -145,7 +146,13 @@ pub(crate) fn form(
 /// Returns the link to the signing page for a form's command.
 pub(crate) async fn passkey_link(at: &RequestContext) -> Result<String> {
     let action = action(&at.query, now_ns())?;
-    let action = names::private_action(action, at.connection()).await?;
+    let mut action = names::private_action(action, at.connection()).await?;
+    let subject = at
+        .reader
+        .person
+        .as_ref()
+        .map_or("", |it| &it.own_calls.subject);
+    name_approvers(at, &mut action, Signers::Passkey(subject)).await?;
     passkey::link(at, &action)
         .await
         .context("nothing was signed")
@@ -161,6 +168,32 @@ pub(crate) async fn submit_returned(at: &RequestContext) -> Result<(String, Flas
         .collect();
     check_approvers(at, &action, signers).await?;
     send(at, signed, action).await
+}
+
+/// Completes an approval whose call needs a group.
+async fn name_approvers(
+    at: &RequestContext,
+    action: &mut Action,
+    signers: Signers<'_>,
+) -> Result<()> {
+    let Action::ResolveApproval(answer) = action else {
+        return Ok(());
+    };
+    let found = approval::find(
+        answer.intent_index,
+        &answer.tenant_id,
+        Listing::All,
+        at.connection(),
+    );
+    if let Some(request) = found.await?.value {
+        // As in `check_approvers`, the person may not list the operators.
+        approval::name_approvers(answer, &request, signers, &at.console.connection).await?;
+    }
+
+    if answer.partial {
+        answer.expires_unix_ns = now_ns() + PARTIAL_APPROVAL_LIFE.as_secs() * SECOND_NS;
+    }
+    Ok(())
 }
 
 async fn check_approvers(at: &RequestContext, action: &Action, signers: Vec<String>) -> Result<()> {
@@ -261,6 +294,10 @@ fn in_words(action: &Action) -> String {
                 target.id
             )
         }
+        Action::ResolveApproval(answer) if answer.partial => format!(
+            "approved the call of entry {}, which stays held until the others have: {}",
+            answer.intent_index, answer.reason
+        ),
         Action::ResolveApproval(answer) if answer.verdict() == v1::Verdict::Allow => format!(
             "approved the call of entry {}, if it is repeated within {ANSWER_HOLDS_MINUTES} minutes: {}",
             answer.intent_index, answer.reason
@@ -297,9 +334,11 @@ async fn signed(at: &RequestContext) -> Result<CommandFile> {
 
     let now = at.connection().ledger_time().await;
     let action = action(&at.query, clock::to_unix_ns(now))?;
-    let action = names::private_action(action, at.connection()).await?;
+    let mut action = names::private_action(action, at.connection()).await?;
     let signatory = signatory(at).await?;
-    check_approvers(at, &action, vec![signatory.operator_id.clone()]).await?;
+    let signers = vec![signatory.operator_id.clone()];
+    name_approvers(at, &mut action, Signers::Keys(&signers)).await?;
+    check_approvers(at, &action, signers).await?;
 
     // A command that needs a second signature travels as a file, which takes longer.
     let (_, signatures_needed) = command_authority(&action);

@@ -91,7 +91,11 @@ impl TenantFilter {
     /// Returns `false` if neither [`Self::filter`] nor [`Self::filter_names_with`] can change an event.
     /// It does not decode the event.
     pub fn may_change(&self, encoded_event: &[u8]) -> bool {
-        self.probe().may_change(encoded_event) || proofline_privacy::may_have_digest(encoded_event)
+        let may_change = |bytes: &[u8]| {
+            self.probe().may_change(bytes) || proofline_privacy::may_have_digest(bytes)
+        };
+        may_change(encoded_event)
+            || proofline_proto::packed::inflated(encoded_event).is_some_and(|it| may_change(&it))
     }
 
     /// Filters every string of an event except the names that bind its session, keys the digests of
@@ -101,6 +105,12 @@ impl TenantFilter {
     /// # Errors
     /// [`KeyError`] if the key is needed, and cannot be read or written.
     pub fn filter(&self, event: &mut v1::Event) -> Result<bool, KeyError> {
+        if event.is_packed() && event.unpack_accesses().is_ok() {
+            let has_changed = self.filter(event);
+            event.pack_accesses();
+            return has_changed;
+        }
+
         // First, because a pattern for secrets could mask a plain digest, and so give different
         // commands the same name.
         let had_digests = proofline_privacy::key_digests(event, |tenant| self.digest_key(tenant))?;

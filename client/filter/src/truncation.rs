@@ -113,9 +113,23 @@ fn may_have_long_list(encoded: &[u8]) -> bool {
 /// A text that was cut ends with `[cut from N bytes]`, and a list with the value `[cut: N more]`.
 /// In a list of resources that value has the highest classification and environment of those that
 /// it replaces, their tags, and the system `[cut]`.
-pub fn truncate_event(event: v1::Event) -> v1::Event {
+pub fn truncate_event(mut event: v1::Event) -> v1::Event {
     if exceeded_limit(&event).is_none() {
         return event;
+    }
+
+    // Each halving of a packed list leaves the rest of the event whole.
+    if event.is_packed() && event.unpack_accesses().is_ok() {
+        while let Some(Body::ActionOutcome(outcome)) = &mut event.body
+            && outcome.accesses.len() > LIST_MAX
+        {
+            halve(&mut outcome.accesses);
+            let mut packed = event.clone();
+            packed.pack_accesses();
+            if exceeded_limit(&packed).is_none() {
+                return packed;
+            }
+        }
     }
 
     let mut shorter = STEPS
@@ -124,6 +138,20 @@ pub fn truncate_event(event: v1::Event) -> v1::Event {
     shorter
         .find(|event| event.encoded_len() <= EVENT_BYTES_MAX)
         .unwrap_or(event)
+}
+
+/// Replaces the second half of a long list by one access, which keeps the scheme of its resources.
+fn halve(accesses: &mut Vec<v1::DataAccess>) {
+    let rest = accesses.split_off((accesses.len() / 2).max(LIST_MAX - 1));
+    let kept = accesses.iter().flat_map(|it| &it.resource);
+    let system = cut::narrowest_system(kept, rest.iter().flat_map(|it| &it.resource));
+
+    let mut merged = merge_accesses(rest);
+    if let Some(resource) = &mut merged.resource {
+        resource.system = system;
+        cut_list(&mut resource.tags, LIST_MAX, |rest| more(&rest));
+    }
+    accesses.push(merged);
 }
 
 fn reflect(event: &v1::Event) -> Option<DynamicMessage> {

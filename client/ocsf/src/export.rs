@@ -441,6 +441,10 @@ fn command(signed: &v1::SignedCommand) -> Value {
         .collect();
 
     let own = match command_action {
+        Action::ResolveApproval(resolution) if resolution.partial => json!({
+            "message": "one of several approvals that the call needs",
+            "unmapped": { "intent_index": resolution.intent_index.to_string() },
+        }),
         Action::ResolveApproval(resolution) => with([
             action(resolution.verdict()),
             json!({ "unmapped": { "intent_index": resolution.intent_index.to_string() } }),

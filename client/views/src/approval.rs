@@ -2,6 +2,7 @@
 
 mod approvers;
 mod call;
+mod quorum;
 mod scope;
 mod targets;
 
@@ -20,6 +21,7 @@ pub(crate) use self::call::ArgumentsPreimage;
 pub use self::{
     approvers::check_approvers,
     call::{CallArguments, PendingCall},
+    quorum::{PARTIAL_APPROVAL_LIFE, Signers, name_approvers},
     scope::ApprovalScope,
     targets::PendingTarget,
 };
@@ -164,7 +166,8 @@ fn page_request(
 }
 
 impl Approval {
-    pub(crate) fn new(request: v1::Approval) -> Result<Self> {
+    pub(crate) fn new(mut request: v1::Approval) -> Result<Self> {
+        quorum::drop_expired(&mut request, now_ns());
         let live = ApprovalState::at(&request, now_ns()) == ApprovalState::Pending;
         Ok(Self {
             call: PendingCall::named(&request)?,
@@ -190,7 +193,10 @@ impl Approval {
     /// Works out which later calls an approval also allows, from the active rules and the apply
     /// version.
     pub async fn read_scope(&mut self, connection: &Connection) -> Result<()> {
-        self.scope = ApprovalScope::read(&self.request, &self.call.tool, connection).await?;
+        // The approval of a group has no scope.
+        if self.still_needed.is_empty() && self.approvers.is_empty() {
+            self.scope = ApprovalScope::read(&self.request, &self.call.tool, connection).await?;
+        }
         Ok(())
     }
 
@@ -260,7 +266,11 @@ impl Approval {
     /// Describes the state now.
     pub fn state_in_words(&self) -> String {
         match self.state() {
-            ApprovalState::Pending => "waits".to_owned(),
+            ApprovalState::Pending if self.still_needed.is_empty() => "waits".to_owned(),
+            ApprovalState::Pending => format!(
+                "waits for {}",
+                v1::ApproverQuorum::describe(&self.still_needed)
+            ),
             ApprovalState::Stale(StaleReason::Imported) => "imported".to_owned(),
             ApprovalState::Stale(StaleReason::Expired) => "expired".to_owned(),
             ApprovalState::Stale(StaleReason::Finished(index)) => {
@@ -299,13 +309,16 @@ impl Approval {
             ("withdrawn", self.withdrawal.as_ref(), self.withdrawn_index),
         ];
 
-        answers
-            .into_iter()
-            .filter(|(_, _, index)| *index != 0)
-            .map(|(what, decision, index)| {
+        let of_groups = self
+            .approvers
+            .iter()
+            .map(|it| format!("{it} approved in entry {}", it.entry_index));
+        let answers = answers.into_iter().filter(|(_, _, index)| *index != 0).map(
+            |(what, decision, index)| {
                 format!("{what} by {}", describe::operator_decision(decision, index))
-            })
-            .collect()
+            },
+        );
+        of_groups.chain(answers).collect()
     }
 
     pub fn is_pending(&self) -> bool {

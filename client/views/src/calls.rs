@@ -201,7 +201,7 @@ pub async fn query(
         summary.gap = unserved_notice(&unserved_logs)
             .or(summary.gap.take())
             .or(gap);
-        if found.has_cut && !filter.prefixes.is_empty() {
+        if found.has_cut {
             let gap = "some calls list only a part of their resources";
             summary.gap.get_or_insert_with(|| gap.to_owned());
         }
@@ -226,6 +226,28 @@ pub async fn query(
         by_risk: None,
         risks: found.risks,
     })
+}
+
+/// Passes on each entry of the log, or of one tenant for a caller who may read no others. Returns the
+/// proof, which only the former gets, and the ended logs that nobody serves.
+pub(crate) async fn scan_tenant(
+    tenant: &str,
+    purpose: &str,
+    connection: &Connection,
+    mut each: impl FnMut(&LogEntry),
+) -> Result<(Option<QueryResult>, Vec<u32>)> {
+    let window = Window {
+        purpose: purpose.to_owned(),
+        ..Window::default()
+    };
+    let mut unserved = Vec::new();
+    connection.client.learn_logs().await?;
+    match read_served_logs(&window, &mut unserved, connection, &mut each).await {
+        Err(refusal) if error::kind(&refusal) == ErrorKind::Denied => {
+            Ok((None, read_unproven(tenant, connection, each).await?))
+        }
+        result => Ok((Some(result?), unserved)),
+    }
 }
 
 /// Says which logs a table lacks.
@@ -457,7 +479,7 @@ impl<'a> FoundCalls<'a> {
             .filter(|it| !it.is_empty());
         self.risks.extend(risks.map(|it| (entry.index.0, it)));
         self.heads.extend(head.map(|it| (entry.index.0, it)));
-        self.has_cut |= has_cut_resources(entry);
+        self.has_cut |= has_cut_resources(entry, &self.filter.prefixes);
     }
 
     /// Reads the rest of each call from its session. Another reporter may name another tool, rule or
@@ -527,12 +549,13 @@ impl<'a> FoundCalls<'a> {
     }
 }
 
-fn has_cut_resources(entry: &LogEntry) -> bool {
+/// Returns whether an entry may have left out a resource that begins with one of the prefixes.
+fn has_cut_resources(entry: &LogEntry, prefixes: &[String]) -> bool {
     let asked = call::intent(entry).into_iter().flat_map(|it| &it.resources);
     let accesses = call::outcome(entry).into_iter().flat_map(|it| &it.accesses);
     asked
         .chain(accesses.flat_map(|it| &it.resource))
-        .any(|it| it.system == cut::SYSTEM)
+        .any(|it| prefixes.iter().any(|prefix| cut::may_hide(it, prefix)))
 }
 
 async fn read_unproven(

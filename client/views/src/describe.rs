@@ -347,6 +347,10 @@ pub fn action_detail(action: &Action) -> String {
             "confirm their own call of entry {} in session {}",
             command.intent_index, command.session_id
         ),
+        Action::ResolveApproval(command) if command.partial => format!(
+            "give one of the approvals that the call of entry {} in session {} needs: {}",
+            command.intent_index, command.session_id, command.reason
+        ),
         Action::ResolveApproval(command) => {
             let scope = match command.scope_until_unix_ns {
                 0 => String::new(),
@@ -533,12 +537,21 @@ fn register_passkey(command: &v1::RegisterPasskey) -> String {
         .tenants
         .iter()
         .map(|tenant| {
-            let limit = if tenant.confirms_only {
+            let limit = if tenant.confirms_only && tenant.groups.is_empty() {
                 " (confirms own calls only)"
             } else {
                 ""
             };
-            format!("{} as {}{limit}", tenant.tenant_id, tenant.subject)
+            let groups = tenant
+                .groups
+                .iter()
+                .map(|it| format!(", approving for {it}"));
+            format!(
+                "{} as {}{limit}{}",
+                tenant.tenant_id,
+                tenant.subject,
+                String::from_iter(groups)
+            )
         })
         .collect();
 

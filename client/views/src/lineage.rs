@@ -261,11 +261,18 @@ pub async fn cut_keys(
         .starts
         .iter()
         .filter(|start| matches!(start.dimension(), Dimension::Resource | Dimension::System));
-    let tenants: BTreeSet<_> = affected.map(|start| start.tenant_id.as_str()).collect();
-    let mut keys: Vec<_> = tenants
-        .into_iter()
-        .map(|tenant| key(tenant, Dimension::System, cut::SYSTEM))
-        .collect();
+    let mut systems = BTreeSet::new();
+    for start in affected {
+        systems.insert((&start.tenant_id, cut::SYSTEM.to_owned()));
+        if start.dimension() == Dimension::Resource {
+            systems.insert((&start.tenant_id, cut::system_for(&start.value)));
+        }
+    }
+    let mut keys = Vec::from_iter(
+        systems
+            .iter()
+            .map(|(tenant, system)| key(tenant, Dimension::System, system)),
+    );
     keys.retain(|key| !query.starts.contains(key));
 
     match connection.count_keys(&keys, 0).await {

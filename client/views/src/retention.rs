@@ -1,5 +1,6 @@
 //! What keeps or destroys payloads: holds, retention and erasures.
 
+mod person;
 mod quotes;
 mod release;
 mod waiting;
@@ -14,6 +15,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 pub use self::{
+    person::{PersonData, PersonPayload, PersonRecord},
     quotes::{Quote, quoting},
     release::release_effects,
     waiting::{WaitingErasure, WaitingErasures},

@@ -6,7 +6,9 @@ mod coverage;
 mod devices;
 mod grants;
 mod purpose;
+mod readers;
 mod reconciled;
+mod tokens;
 mod unexplained;
 
 use crate::clock::now_ns;
@@ -29,6 +31,8 @@ pub use self::{
     devices::{Device, SILENT_AFTER_DAYS, devices},
     grants::{TenantGrants, WITHOUT_HISTORY},
     purpose::{PurposeProposal, StoppedCall, propose as propose_purpose},
+    readers::{ContentRead, ContentReads, content_reads},
+    tokens::ScopeUse,
     unexplained::{ActorKind, SilentIdentity, UnexplainedAccess, UnexplainedAccesses},
 };
 use crate::{

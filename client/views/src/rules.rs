@@ -5,6 +5,7 @@ pub mod learning;
 pub mod limits;
 pub mod observed;
 pub mod simulation;
+pub mod trial;
 
 use std::{cmp::Reverse, collections::BTreeMap};
 

@@ -7,7 +7,7 @@ use proofline_proto::{feature::Feature, logs, v1};
 use crate::commands::owner::Owner::NoTenant;
 use crate::commands::rule_text::{bad_rules, check_signed_for, rules_text};
 use crate::commands::spec::commands;
-use crate::commands::{erasure, exceptions};
+use crate::commands::{approvals::groups, erasure, exceptions};
 use crate::crypto::hash::Hash;
 use crate::ids::EntryIndex;
 use crate::index::link_keys;
@@ -162,6 +162,8 @@ fn activate(
     let rules = rules
         .adding(&exceptions::in_force(tx.writes)?)
         .map_err(|it| bad_rules(&it))?;
+
+    groups::record_changes(tx.writes, tx.ledger.rules.as_ref(), &rules, index)?;
 
     let row = RuleSetRow {
         rules: text,

@@ -5,11 +5,13 @@
 //! is stored like an approval, but covers nothing else and is never reported as one.
 
 mod answers;
+pub(crate) mod groups;
 
 use proofline_proto::{feature::Feature, v1};
 use prost::Message as _;
 use v1::event::Body;
 
+use self::groups::Requirement;
 use crate::crypto::hash::{Hash, action_digest};
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::APPROVAL_WAITS_NS;
@@ -108,14 +110,20 @@ impl ApprovalRequest {
 
     /// Returns the status for the rules that require approval now. An approval covers only the
     /// rules that required it when it was given.
-    pub(crate) fn status(&self, now: UnixNanos, rules: &[&str]) -> ApprovalStatus {
+    pub(crate) fn status(
+        &self,
+        now: UnixNanos,
+        rules: &[&str],
+        requirement: &Requirement,
+    ) -> ApprovalStatus {
         let is_valid = self.row.used_by.is_none()
             && self.row.withdrawn_by.is_none()
             && self.row.expires_unix_ns > now.0;
         let is_covered = |rule: &&str| self.row.rules.iter().any(|approved| approved == rule);
+        let is_current = self.row.resolved_index > requirement.changed_index;
 
         match self.row.verdict() {
-            v1::Verdict::Allow if is_valid && rules.iter().all(is_covered) => {
+            v1::Verdict::Allow if is_valid && is_current && rules.iter().all(is_covered) => {
                 if self.row.is_confirmation {
                     ApprovalStatus::Confirmed
                 } else {
@@ -170,6 +178,7 @@ impl ApprovalRequest {
                 rules,
                 intent_index: index.0,
                 asked_unix_ns: now.0,
+                approvers: Vec::new(),
                 ..self.row
             }
         };
@@ -252,25 +261,26 @@ pub(crate) fn is_withdrawn(
     Ok(row.is_some_and(|it| it.withdrawn_by.is_some()))
 }
 
-/// Returns whether the event that becomes entry `index` opened an approval request.
-pub(crate) fn began_to_wait(
+/// Returns the rules of the approval request that the event of entry `index` has opened, if it has.
+pub(crate) fn opened_request(
     writes: &WriteSet<'_>,
     event: &v1::Event,
     action_digest: &[u8],
     index: EntryIndex,
-) -> Result<bool, StoreFault> {
+) -> Result<Option<Vec<String>>, StoreFault> {
     let Some(session) = &event.session else {
-        return Ok(false);
+        return Ok(None);
     };
     if action_digest.is_empty() {
-        return Ok(false);
+        return Ok(None);
     }
 
     let mut key = key::scoped(&event.tenant_id, &session.session_id);
     key.extend_from_slice(action_digest);
     Ok(writes
         .read::<ApprovalRow>(Table::Approvals, &key)?
-        .is_some_and(|row| row.intent_index == index.0))
+        .filter(|row| row.intent_index == index.0)
+        .map(|row| row.rules))
 }
 
 /// Moves a request to its current position in the list index.

@@ -1,10 +1,12 @@
 //! The genesis entry: the ledger's origin, operators and nodes.
 
-use proofline_proto::{logs, v1};
+use proofline_proto::{feature::Feature, logs, v1};
 
+use crate::commands::approvals::groups::check_groups;
 use crate::limits::{APPLY_VERSION, ORIGIN_BYTES_MAX, SIGNER_ID_BYTES_MAX};
 use crate::model::event::{is_identifier, is_key_name};
 use crate::model::refusal::Refusal;
+use crate::prepare::versions;
 use crate::signed::is_strong_key;
 use crate::storage::key;
 use crate::storage::row::{NodeRow, OperatorRow};
@@ -62,6 +64,10 @@ fn check_genesis_names(genesis: &v1::Genesis) -> Result<(), Refusal> {
         is_identifier(&operator.operator_id) && operator.operator_id.len() <= SIGNER_ID_BYTES_MAX
     }) {
         return Err(Refusal::Malformed("an operator has no proper name"));
+    }
+    for operator in genesis.operators.iter().filter(|it| !it.groups.is_empty()) {
+        versions::check_in_force(Feature::ApproverGroups.version(), genesis.apply_version)?;
+        check_groups(&operator.groups, &operator.subject)?;
     }
     if !genesis.nodes.iter().all(|node| is_key_name(&node.name)) {
         return Err(Refusal::Malformed(

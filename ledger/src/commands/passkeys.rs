@@ -2,6 +2,7 @@
 //!
 //! A passkey belongs to one operator id for ever, because its signatures do not cover the id.
 
+use crate::commands::approvals::groups::check_groups;
 use proofline_proto::units::SECOND_NS;
 use proofline_proto::v1;
 use v1::command::Action;
@@ -94,7 +95,8 @@ pub(crate) fn check_signer(
     let is_confirmation =
         matches!(&command.action, Action::ResolveApproval(answer) if answer.confirmation);
     let may_sign = |enrolled: &v1::PasskeyTenant| {
-        enrolled.tenant_id == tenant && (is_confirmation || !enrolled.confirms_only)
+        let may_approve = super::is_answer(&command.action) && !enrolled.groups.is_empty();
+        enrolled.tenant_id == tenant && (is_confirmation || may_approve || !enrolled.confirms_only)
     };
     if tenants.iter().any(may_sign) {
         Ok(())
@@ -248,6 +250,10 @@ fn check_registration(request: &v1::RegisterPasskey) -> Result<&v1::Passkey, Ref
         return Err(Refusal::Malformed(
             "a passkey is for 1 to 64 named tenants, with the person's subject in each",
         ));
+    }
+
+    for tenant in &request.tenants {
+        check_groups(&tenant.groups, &tenant.subject)?;
     }
 
     webauthn::parse_key(&passkey.public_key)

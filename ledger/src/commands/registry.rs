@@ -2,6 +2,7 @@
 
 use proofline_proto::{feature::Feature, v1};
 
+use crate::commands::approvals::groups::check_groups;
 use crate::commands::owner::Owner::{self, NoTenant, Tenant};
 use crate::commands::passkeys;
 use crate::commands::spec::{check_reason, commands};
@@ -321,10 +322,11 @@ fn register_operator(
     let Some(operator_key) = operator_key.filter(|operator_key| {
         is_identifier(&operator_key.operator_id)
             && operator_key.operator_id.len() <= SIGNER_ID_BYTES_MAX
-            && !operator_key.roles.is_empty()
+            && !(operator_key.roles.is_empty() && operator_key.groups.is_empty())
     }) else {
         return Err(Refusal::Malformed("the registration names no operator or no role").into());
     };
+    check_groups(&operator_key.groups, &operator_key.subject)?;
     if !is_strong_key(&operator_key.public_key) {
         return Err(Refusal::WeakKey(operator_key.operator_id.clone()).into());
     }

@@ -19,7 +19,11 @@ const ANSWER_ORDINAL: u32 = 1;
 
 /// Enqueues the answer in the next entry for the outlets that hear of approval requests. Its signal
 /// has the kind of the request's, because outlets of earlier releases know no other.
-pub(crate) fn enqueue_answer(tx: &mut Tx<'_, '_>, request: &ApprovalRow) -> Result<(), StoreFault> {
+pub(crate) fn enqueue_answer(
+    tx: &mut Tx<'_, '_>,
+    request: &ApprovalRow,
+    still_needed: Vec<v1::ApproverQuorum>,
+) -> Result<(), StoreFault> {
     if !Feature::AnswerNotices.is_in(tx.ledger.log.version) {
         return Ok(());
     }
@@ -31,6 +35,7 @@ pub(crate) fn enqueue_answer(tx: &mut Tx<'_, '_>, request: &ApprovalRow) -> Resu
         principal_subject: requester.subject,
         session_id: request.session_id.clone(),
         agent_id: request.agent_id.clone(),
+        still_needed,
         ..Default::default()
     };
     for listener in listeners(tx.ledger, tx.writes)?.iter() {

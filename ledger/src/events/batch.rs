@@ -173,6 +173,11 @@ impl BatchApplier<'_> {
         let last = self.batch.events.len().saturating_sub(1);
 
         for (offset, (prepared, content)) in self.batch.events.iter().zip(contents).enumerate() {
+            // One at a time, because a batch may inflate to far more than its size.
+            let packed = content.as_ref().ok().filter(|event| event.is_packed());
+            let unpacked = packed.map(crate::model::event::unpack);
+            let content = unpacked.as_ref().unwrap_or(content);
+
             let admission = self.admit(tx, prepared, content)?;
             // A rejected event commits to no payloads, and its entry does not show their sizes.
             self.quota.payload_bytes +=

@@ -13,6 +13,7 @@
 //! verdict, so it ends without ALLOW.
 //! A self-test gets the findings of a real call, but changes nothing and is always denied.
 
+use crate::commands::approvals::groups::{Requirement, Rows};
 use crate::state::Tx;
 use proofline_proto::built_in::{
     AWAITS_CONFIRMATION, CONFIRMED_IN_AGENT, CONFIRMED_WITH_PASSKEY, NOT_READ_BY_TOOL_MAPS,
@@ -37,7 +38,9 @@ use crate::index::entry_kinds::{RAN_DESPITE_BLOCK, is_ran_despite_block};
 use crate::limits::{APPROVAL_WAITS_NS, FACTS_KEPT_BYTES_MAX, FINDINGS_MAX, OBSERVED_GAP_MAX_NS};
 use crate::model::event::{age_ns, is_self_test, is_target_report, is_unasked};
 use crate::model::target;
-use crate::rules::{Approver, Consequence, FireReason, FiredRule, Mode, Rule, RuleInput, RuleSet};
+use crate::rules::{
+    Approver, Consequence, FireReason, FiredRule, Mode, Rule, RuleInput, RuleSet, without_scopes,
+};
 use crate::state::Ledger;
 use crate::storage::key;
 use crate::storage::row::AgentRow;
@@ -139,11 +142,7 @@ pub(crate) fn decide(
 
 /// Returns whether the rules would stop a call if no scope covered it.
 fn needs_scope(ledger: &Ledger, observed: &Observation<'_>) -> bool {
-    let uncovered = v1::Facts {
-        approval_covers: Some(false),
-        scope_covers: Some(false),
-        ..(*observed.facts).clone()
-    };
+    let uncovered = without_scopes(&observed.facts);
     let input = RuleInput {
         facts: &uncovered,
         event: Some(observed.event),
@@ -440,15 +439,17 @@ impl DecisionBuilder<'_> {
             && self.verdict == Verdict::Allow;
 
         let ids: Vec<&str> = rules.iter().map(|(rule, _)| rule.as_str()).collect();
-        let status = approval
-            .as_ref()
-            .map(|approval| match approval.status(now, &ids) {
-                // The rules have changed since.
-                ApprovalStatus::Confirmed if approver == Approver::SecondPerson => {
-                    ApprovalStatus::Open
-                }
-                status => status,
-            });
+        let requirement = Requirement::load(&Rows::Pending(writes), &ids)?;
+        let status =
+            approval
+                .as_ref()
+                .map(|approval| match approval.status(now, &ids, &requirement) {
+                    // The rules have changed since.
+                    ApprovalStatus::Confirmed if approver == Approver::SecondPerson => {
+                        ApprovalStatus::Open
+                    }
+                    status => status,
+                });
         match status {
             Some(ApprovalStatus::Confirmed) if self.verdict == Verdict::Allow => {
                 self.findings
@@ -466,7 +467,10 @@ impl DecisionBuilder<'_> {
                 }
 
                 if let Some(approval) = approval {
-                    if Feature::ApprovalScopes.is_in(ledger.log.version) {
+                    // A group's people may not be responders, so they answer for no other call.
+                    if Feature::ApprovalScopes.is_in(ledger.log.version)
+                        && requirement.quorums.is_empty()
+                    {
                         approval.open_scope(writes, self.event);
                     }
                     self.approval_index = approval.consume(writes, self.index);

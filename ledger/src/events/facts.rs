@@ -14,7 +14,8 @@
 //! 4. Track the resources, memory, tools and credential that it uses ([`accesses`]). Some of these
 //!    count for the ancestors too ([`ancestors`]).
 //! 5. Compare it with the declared purposes and the agent's registration ([`authority`]).
-//! 6. Count it in its session ([`session`]) and in its agent's hour ([`agent_counts`]).
+//! 6. Count it in its session ([`session`]), in its agent's hour ([`agent_counts`]), and in the last
+//!    day ([`daily`]).
 //! 7. State its [`relations`] for the decision.
 //!
 //! The order matters: later steps read facts and counters that earlier ones set. Rows that do not
@@ -38,6 +39,8 @@ mod authority;
 mod call_totals;
 pub(crate) mod calls;
 mod context;
+mod daily;
+pub(crate) mod day_counters;
 mod event_fields;
 mod intents;
 mod relations;
@@ -54,15 +57,16 @@ use accesses::AccessTracker;
 use call_totals::{CallTotalsRow, Increase};
 use calls::FirstReport;
 use context::{InheritedContext, SessionContext};
+use daily::DailyUpdate;
 use intents::IntentRecord;
 use session::SessionState;
 pub(crate) use settle::DeniedByContainment;
 
 use crate::crypto::hash::Member;
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::limits::{COUNT_MAX, ID_BYTES_MAX, MEMBERS_PER_EVENT_MAX};
+use crate::limits::{COUNT_MAX, ID_BYTES_MAX};
 use crate::model::act::{EventSummary, is_typed_prompt};
-use crate::model::event::{facts_tenant, is_self_test};
+use crate::model::event::{facts_tenant, is_self_test, is_target_report};
 use crate::model::outcome;
 use crate::state::Ledger;
 use crate::state::session::Slot;
@@ -80,6 +84,7 @@ pub(crate) struct Observation<'a> {
     pub(crate) inherited: InheritedContext,
     session: Option<SessionState>,
     agent: Option<TrackedRow<AgentCounts>>,
+    daily: Option<DailyUpdate>,
     /// The agent's state, if there is an agent. Rules see its name in the facts.
     pub(crate) agent_state: Option<v1::AgentState>,
     /// Its row in the registry.
@@ -129,14 +134,27 @@ impl Observation<'_> {
     }
 }
 
+/// How an event belongs to the session that it names.
+#[derive(Clone, Copy)]
+pub(crate) enum Membership {
+    /// It counts in this one, or names none.
+    Session(Option<Slot>),
+    /// It contradicts its session, and counts nowhere.
+    Mismatch,
+}
+
 /// Computes the facts of the next event. `agent` is empty if neither the event nor its session
 /// names one.
 pub(crate) fn observe<'a>(
     tx: &mut Tx<'_, '_>,
     event: &'a v1::Event,
     agent: &str,
-    slot: Option<Slot>,
+    membership: Membership,
 ) -> Result<Observation<'a>, StoreFault> {
+    let slot = match membership {
+        Membership::Session(slot) => slot,
+        Membership::Mismatch => None,
+    };
     let version = tx.ledger.log.version;
     let committed = tx.ledger.log.now();
     let now = evaluation_time(event, committed);
@@ -233,7 +251,7 @@ pub(crate) fn observe<'a>(
         agent_counts: agent_counts.as_mut(),
         version,
         first_uses: Vec::new(),
-        budget: MEMBERS_PER_EVENT_MAX,
+        budget: accesses::budget(event),
     };
     let first_uses = tracker.track(context.inherited_credential.as_ref(), &mut facts)?;
 
@@ -282,6 +300,33 @@ pub(crate) fn observe<'a>(
         row.now.count(&act, &first_uses, &mut facts);
     }
 
+    let is_mismatch = matches!(membership, Membership::Mismatch);
+    let mut daily = None;
+    if Feature::DailyLimits.is_in(version) {
+        let own_call = act
+            .is_intent
+            .then(|| first.as_ref().map_or(tx.ledger.log.next(), |it| it.index));
+        let report = daily::Report {
+            event,
+            act: &act,
+            increase: &increase,
+            intent: intent.as_ref(),
+            call: own_call.or(intent.as_ref().map(IntentRecord::resolves)),
+            session_scope: &session_scope,
+        };
+        facts.currency.push_str(report.currency());
+
+        // A target reports calls that their own reporters have counted.
+        let is_live = !event.history && !is_mismatch && !is_target_report(event, version);
+        if is_live && (report.call.is_some() || act.records > 0 || act.amount > 0) {
+            let update = daily.insert(DailyUpdate::observe(tx, &report, &mut facts)?);
+            if let Some(session) = session.as_ref().filter(|_| act.is_intent) {
+                let reserved = update.reserved_records(session.counts.now.reserved_records);
+                facts.session_records = add(facts.session_records, reserved);
+            }
+        }
+    }
+
     let has_volume_facts = Feature::VolumeFacts.is_in(version);
     let ends_turn =
         act.ends_turn || (has_volume_facts && facts.depth == 0 && is_typed_prompt(event));
@@ -293,6 +338,7 @@ pub(crate) fn observe<'a>(
         inherited: context.into_inherited(event),
         session,
         agent: agent_counts,
+        daily,
         agent_row,
         agent_state,
         is_intent: act.is_intent,
@@ -311,7 +357,7 @@ pub(crate) fn observe<'a>(
                 .is_some_and(|intent| intent.awaited_confirmation),
         has_other_keys: false,
         is_unread: false,
-        is_mismatch: false,
+        is_mismatch,
         is_overpaid: false,
         relations: None,
         covering_approval,

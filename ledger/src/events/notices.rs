@@ -9,7 +9,10 @@ use std::cmp::Reverse;
 use proofline_proto::{feature::Feature, v1};
 use v1::{FindingKind, SignalKind, TargetKind};
 
-use crate::commands::approvals;
+use crate::commands::approvals::{
+    self,
+    groups::{Requirement, Rows},
+};
 use crate::commands::outbox::{self, SignalSubject};
 use crate::commands::subscribers::{listeners, put};
 use crate::limits::{OBSERVED_GAP_MAX_NS, REASON_BYTES_MAX};
@@ -50,8 +53,9 @@ pub(crate) fn enqueue(
     }
 
     let index = tx.ledger.log.next();
-    let awaits_approval = listeners.iter().any(|listener| listener.approvals)
-        && approvals::began_to_wait(tx.writes, event, &decision.action_digest, index)?;
+    let opened = approvals::opened_request(tx.writes, event, &decision.action_digest, index)?;
+    let awaits_approval = opened.is_some();
+    let needed = Requirement::load(&Rows::Pending(tx.writes), &opened.unwrap_or_default())?.quorums;
     let found = new_findings(tx.writes, event, decision, &listeners)?;
 
     // A listener gets at most one notice for an event, and an approval request comes before a
@@ -65,7 +69,10 @@ pub(crate) fn enqueue(
             Some(finding) => (SignalKind::Finding, Some(*finding)),
             None => continue,
         };
-        let signal = signal(tx.ledger, tx.writes, event, agent, kind, finding)?;
+        let mut signal = signal(tx.ledger, tx.writes, event, agent, kind, finding)?;
+        if kind == SignalKind::ApprovalWaits {
+            signal.still_needed.clone_from(&needed);
+        }
         put(tx, &listener.outlet_id, 0, signal)?;
     }
 

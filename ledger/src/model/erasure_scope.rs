@@ -80,6 +80,16 @@ impl ErasureScope {
             .collect()
     }
 
+    /// Returns the scopes by which the erasure of a person covers a payload of an event.
+    pub fn for_people(event: &v1::Event, commitment: &v1::Commitment) -> Vec<Self> {
+        let subject = Subject::from_event(event, commitment).map(Self::Subject);
+        let owners = Subject::owners(event, std::slice::from_ref(commitment));
+        subject
+            .into_iter()
+            .chain(owners.into_iter().map(Self::Owner))
+            .collect()
+    }
+
     /// Returns the tenant.
     pub fn tenant(&self) -> &str {
         match self {

@@ -160,6 +160,23 @@ pub(crate) fn check_lists(event: &v1::Event) -> Result<(), EventRejection> {
     }
 }
 
+/// Returns an outcome with its packed accesses at the end of its list.
+pub(crate) fn unpack(packed: &v1::Event) -> ParsedEvent {
+    let mut event = packed.clone();
+    event
+        .unpack_accesses()
+        .map_err(|_| EventRejection::encoding())?;
+
+    match &event.body {
+        Some(v1::event::Body::ActionOutcome(it))
+            if it.accesses.iter().all(lists::is_short_access) =>
+        {
+            Ok(event)
+        }
+        _ => Err(v1::RejectionReason::TooManyValues.into()),
+    }
+}
+
 /// Checks the form and attribution of an event.
 ///
 /// # Errors

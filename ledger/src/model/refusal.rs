@@ -234,6 +234,9 @@ pub enum Refusal {
         /// The signer.
         operator: String,
     },
+    /// The signers, or the members of a group, are not those that a rule needs.
+    #[error("{0}")]
+    Approvers(String),
     /// An approver needs a registered subject, so that self-approval can be ruled out.
     #[error(
         "operator {operator:?} may not approve without a registered subject, because the agent \

@@ -56,7 +56,10 @@ impl Rehearsal {
 
         // The activation reports why rules are invalid.
         let (shared, tenants) = match crate::RuleSet::parse(rules) {
-            Ok(set) => set.split_exceptions(),
+            Ok(set) => {
+                rehearsal.register_approvers(&set)?;
+                set.split_exceptions()
+            }
             Err(_) => (rules.to_owned(), BTreeMap::new()),
         };
         let activation = v1::ActivateRules {
@@ -192,6 +195,29 @@ impl Rehearsal {
         &self.store
     }
 
+    /// Gives each group that the rules name enough members for their activation.
+    fn register_approvers(&mut self, rules: &crate::RuleSet) -> Result<(), Refusal> {
+        let quorums = rules.rules().filter_map(|rule| rule.quorum.as_ref());
+        let members = quorums.flat_map(|it| (0..it.count).map(|number| (&it.group, number)));
+
+        for (position, (group, _)) in BTreeSet::from_iter(members).into_iter().enumerate() {
+            let name = format!("approver-{position}");
+            let signing =
+                ed25519_dalek::SigningKey::from_bytes(blake3::hash(name.as_bytes()).as_bytes());
+            let operator = v1::OperatorKey {
+                operator_id: name.clone(),
+                public_key: signing.verifying_key().to_bytes().to_vec(),
+                roles: Vec::new(),
+                subject: name,
+                groups: vec![group.clone()],
+            };
+            self.govern(Action::RegisterOperator(v1::RegisterOperator {
+                operator: Some(operator),
+            }))?;
+        }
+        Ok(())
+    }
+
     /// Registers a collector for a tenant that was not seen before, and opens its lane.
     fn admit(&mut self, tenant: &str) -> Result<(), Refusal> {
         if tenant.is_empty() || !self.tenants.insert(tenant.to_owned()) {
@@ -270,6 +296,7 @@ fn genesis() -> v1::Genesis {
         public_key: key(seed),
         roles: vec![role.into()],
         subject: format!("operator-{seed}"),
+        groups: Vec::new(),
     };
     v1::Genesis {
         origin: ORIGIN.to_owned(),

@@ -190,12 +190,8 @@ impl CommittedPayload {
     /// Returns every scope that it is in.
     pub fn scopes(&self) -> Vec<ErasureScope> {
         let tenant = || self.tenant.clone();
-        let mut scopes: Vec<_> = self
-            .subject
-            .clone()
-            .map(ErasureScope::Subject)
-            .into_iter()
-            .collect();
+        let mut scopes = ErasureScope::for_people(&self.event, &self.commitment);
+        let owners = scopes.split_off(usize::from(self.subject.is_some()));
         scopes.push(ErasureScope::Entry {
             tenant: tenant(),
             index: self.index,
@@ -212,11 +208,7 @@ impl CommittedPayload {
                 digest: self.commitment.digest.clone(),
             });
         }
-        scopes.extend(
-            Subject::owners(&self.event, std::slice::from_ref(&self.commitment))
-                .into_iter()
-                .map(ErasureScope::Owner),
-        );
+        scopes.extend(owners);
 
         scopes
     }

@@ -4,6 +4,7 @@ use cedar_policy::Policy;
 use proofline_proto::{feature::Feature, v1};
 
 use super::fault::RuleFault;
+use crate::limits::QUORUM_MAX;
 
 /// The annotations that a rule may have.
 const ANNOTATIONS: [&str; 8] = [
@@ -97,30 +98,53 @@ pub enum Mode {
 }
 
 /// Who may let a call run that a rule holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Approver {
     /// Only a responder who is not the person that the call is made for.
     SecondPerson,
     /// That person too, by a confirmation.
     Initiator,
+    /// Only enough people of a group, apart from that person.
+    Group(v1::ApproverQuorum),
 }
 
 impl Approver {
-    /// Reads `@approver`.
-    pub(super) fn from_policy(policy: &Policy) -> Result<Self, RuleFault> {
-        let consequence = annotation(policy, "containment").and_then(Consequence::parse);
-        match annotation(policy, APPROVER) {
-            None | Some("second_person") => Ok(Self::SecondPerson),
-            Some("initiator") if consequence == Some(Consequence::RequireApproval) => {
-                Ok(Self::Initiator)
+    /// Reads `@approver`: one of the two words, `GROUP`, or `COUNT of GROUP`.
+    pub(super) fn from_policy(policy: &Policy, version: u32) -> Result<Self, RuleFault> {
+        let holds = annotation(policy, "containment") == Some(Consequence::RequireApproval.name());
+        let Some(value) = annotation(policy, APPROVER) else {
+            return Ok(Self::SecondPerson);
+        };
+        let bad_value = |allowed: &str| RuleFault::BadValue {
+            name: APPROVER,
+            value: value.to_owned(),
+            allowed: allowed.to_owned(),
+        };
+
+        let (count, group) = value.split_once(" of ").unwrap_or(("1", value));
+        match count.parse() {
+            _ if value == "second_person" => Ok(Self::SecondPerson),
+            _ if value == "initiator" && holds => Ok(Self::Initiator),
+            _ if !Feature::ApproverGroups.is_in(version) => Err(bad_value(
+                "second_person, or initiator with require_approval. A group needs apply version 7",
+            )),
+            Ok(count @ 1..=QUORUM_MAX) if holds && is_group_name(group) => {
+                let group = group.to_owned();
+                Ok(Self::Group(v1::ApproverQuorum { group, count }))
             }
-            Some(other) => Err(RuleFault::BadValue {
-                name: APPROVER,
-                value: other.to_owned(),
-                allowed: "second_person, or initiator with require_approval".to_owned(),
-            }),
+            Ok(_) | Err(_) => Err(bad_value(
+                "second_person; or with require_approval: initiator, a group in lower case such as \
+                 \"finance\", or 1 to 9 of its people, such as \"2 of finance\"",
+            )),
         }
     }
+}
+
+/// Returns whether a group of approvers may have a name.
+pub(crate) fn is_group_name(name: &str) -> bool {
+    is_rule_id(name)
+        && !name.bytes().any(|byte| byte.is_ascii_uppercase())
+        && !["initiator", "second_person", "responder"].contains(&name)
 }
 
 /// A rule's metadata, from its annotations.
@@ -143,12 +167,19 @@ pub struct Rule {
     /// `@with_identities`: containing a session also contains the credentials and agent instances
     /// that it uses.
     pub with_identities: bool,
+    /// `@approver`, if that names a group.
+    pub quorum: Option<v1::ApproverQuorum>,
 }
 
 impl Rule {
     /// Returns whether a match stops a call, if the rule is enforced.
     pub fn stops(&self) -> bool {
         self.consequence != Consequence::Alert
+    }
+
+    /// Returns the people whose approval it needs now.
+    pub fn enforced_quorum(&self) -> Option<&v1::ApproverQuorum> {
+        self.quorum.as_ref().filter(|_| self.mode == Mode::Enforce)
     }
 
     /// Returns the consequence of an evaluation error in a log of this apply version. By default
@@ -224,9 +255,14 @@ impl Rule {
             }
         };
 
-        if Feature::Confirmations.is_in(version) {
-            faults.extend(Approver::from_policy(policy).err());
-        }
+        let quorum = match Approver::from_policy(policy, version) {
+            Ok(Approver::Group(quorum)) => Some(quorum),
+            Ok(Approver::Initiator | Approver::SecondPerson) => None,
+            Err(fault) => {
+                faults.extend(Feature::Confirmations.is_in(version).then_some(fault));
+                None
+            }
+        };
 
         if !faults.is_empty() {
             return Err(faults);
@@ -242,6 +278,7 @@ impl Rule {
             asi: text("asi"),
             description: text("description"),
             with_identities,
+            quorum,
         })
     }
 

@@ -90,7 +90,7 @@ impl Attribute {
     /// Rules may read these without a test. Yet `has` is false without a person, as it was for
     /// the rules of earlier versions.
     pub(super) fn is_of_person(&self) -> bool {
-        self.name.starts_with("person")
+        self.name.starts_with("person") && !ADDED_IN_7.contains(&self.name)
     }
 
     /// Reads the attribute as a value of the rule language.
@@ -136,7 +136,7 @@ pub(super) const ATTRIBUTES: &[Attribute] = attributes! {
     Text {
         action tenant agent session vantage tool server status error_type environment credential_kind credential_audience purpose
         session_purpose
-        agent_state child_agent step_up_acr person person_issuer
+        agent_state child_agent step_up_acr person person_issuer currency
     }
     Set { resources systems tags regions session_tool_names session_tags credential_scopes }
     Bool {
@@ -153,6 +153,7 @@ pub(super) const ATTRIBUTES: &[Attribute] = attributes! {
         session_credentials session_scopes session_spawned session_classification session_egress depth reach_resources reach_systems
         turn_calls turn_writes refusals_here failures_here reads_here credential_age_s credential_ttl_s agent_calls_hour agent_tokens_hour agent_denied_hour
         agent_new_tools_hour agent_new_resources_hour agent_new_credentials_hour step_up_age_s
+        person_amount_day agent_amount_day resource_amount_day person_records_day agent_records_day
     }
     OptionalBool { approval_covers amount_in_purpose untrusted_target read_free_text history scope_covers unsourced_local purpose_unknown records_unknown }
     OptionalLong { session_denied_recent session_spawned_recent reach_outside_development repeats }
@@ -167,7 +168,16 @@ const ADDED_IN_4: [&str; 3] = ["effect", "outline", "scope_covers"];
 const ADDED_IN_5: [&str; 2] = ["repeats", "unsourced_local"];
 
 /// Those that apply version 7 added.
-const ADDED_IN_7: [&str; 2] = ["purpose_unknown", "records_unknown"];
+const ADDED_IN_7: [&str; 8] = [
+    "agent_amount_day",
+    "agent_records_day",
+    "currency",
+    "person_amount_day",
+    "person_records_day",
+    "purpose_unknown",
+    "records_unknown",
+    "resource_amount_day",
+];
 
 /// The schema of the newest apply version, in Cedar's own notation.
 pub(crate) static SCHEMA: LazyLock<String> = LazyLock::new(|| schema(ATTRIBUTES.iter()));

@@ -167,7 +167,7 @@ pub(super) fn check(text: &str, version: u32) -> Result<CheckedRules, Vec<RulePr
         let read = if !is_exception {
             Rule::read(&policy, version).map(|rule| (rule, None))
         } else if Feature::Exceptions.is_in(version) {
-            Exception::read(&policy)
+            Exception::read(&policy, version)
                 .map(|(rule, exception)| (rule, Some(exception)))
                 .map_err(|fault| vec![fault])
         } else {
@@ -315,7 +315,8 @@ fn tests_person(json: &serde_json::Value) -> bool {
     let fields = json.as_object().into_iter().flat_map(|it| it.values());
     let mut parts = fields.chain(json.as_array().into_iter().flatten());
 
-    tested.is_some_and(|name| name.starts_with("person")) || parts.any(tests_person)
+    tested.is_some_and(|name| name.starts_with("person") && !name.ends_with("_day"))
+        || parts.any(tests_person)
 }
 
 /// Converts a Cedar diagnostic into a problem with its location.

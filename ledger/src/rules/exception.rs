@@ -11,14 +11,14 @@ use std::ops::Range;
 
 use cedar_policy::{ActionConstraint, Policy, PrincipalConstraint, ResourceConstraint};
 use proofline_proto::risk::{EXCEPTION_PREFIX, ROUTINE_STEP, Risk, TAG_PREFIX};
-use proofline_proto::{units::DAY_NS, v1};
+use proofline_proto::{feature::Feature, units::DAY_NS, v1};
 
 use super::annotations::{APPROVER, annotation, is_rule_id};
 use super::input::RuleInput;
 use super::{Consequence, FireReason, FiredRule, Mode, Rule, RuleFault, RuleProblem, RuleSet};
 use crate::ids::UnixNanos;
 
-const ANNOTATIONS: [&str; 8] = [
+const ANNOTATIONS: [&str; 9] = [
     APPROVER,
     "description",
     "expires",
@@ -27,6 +27,7 @@ const ANNOTATIONS: [&str; 8] = [
     "repository",
     "risk",
     "tenant",
+    "waives",
 ];
 
 /// The tags that say no more of a call than its named risks do.
@@ -52,14 +53,20 @@ pub(super) struct Exception {
     /// `SUBJECT`, or `ISSUER SUBJECT`.
     person: Option<String>,
     expires: UnixNanos,
+    /// The group whose approval it also waives.
+    waives: Option<String>,
 }
 
 impl Exception {
     /// Reads a `permit`. Its rule alerts if the call may pass, and holds it for the developer
     /// otherwise.
-    pub(super) fn read(policy: &Policy) -> Result<(Rule, Self), RuleFault> {
+    pub(super) fn read(policy: &Policy, version: u32) -> Result<(Rule, Self), RuleFault> {
         let mut names = policy.annotations().map(|(name, _)| name);
-        if let Some(name) = names.find(|name| !ANNOTATIONS.contains(name)) {
+        let is_known = |name: &&str| {
+            ANNOTATIONS.contains(name)
+                && (*name != "waives" || Feature::ApproverGroups.is_in(version))
+        };
+        if let Some(name) = names.find(|name| !is_known(name)) {
             return Err(RuleFault::Schema(format!(
                 "`@{name}` is not an annotation of exceptions; these are {}",
                 ANNOTATIONS.join(", ")
@@ -102,6 +109,7 @@ impl Exception {
             },
             tenant: required("tenant")?,
             person: optional("person"),
+            waives: optional("waives"),
             expires: start_of_day(&required("expires")?)
                 .ok_or_else(|| bad_value("expires", "a date such as 2030-01-31"))?,
         };
@@ -114,6 +122,7 @@ impl Exception {
             asi: String::new(),
             description: exception.describe(consequence, policy),
             with_identities: false,
+            quorum: None,
         };
         Ok((rule, exception))
     }
@@ -128,11 +137,12 @@ impl Exception {
             annotation(policy, name).map_or_else(String::new, |value| format!("{before}{value}"))
         };
         format!(
-            "{} {effect} in tenant {}{}{}{}",
+            "{} {effect} in tenant {}{}{}{}{}",
             self.risk,
             self.tenant,
             optional(" for ", "person"),
             optional(" before ", "expires"),
+            optional(", even where a rule names the group ", "waives"),
             optional(". ", "description"),
         )
     }
@@ -263,15 +273,21 @@ impl RuleSet {
         let facts = &without_risks(input.facts);
         let remaining = self.fired(RuleInput { facts, ..input });
         let count = fired.len();
+        let is_waived = |quorum: &v1::ApproverQuorum| {
+            exceptions
+                .iter()
+                .all(|(it, _)| it.waives.as_ref() == Some(&quorum.group))
+        };
         fired.retain(|it| {
             it.rule.mode == Mode::Observe
+                || !it.rule.quorum.as_ref().is_none_or(is_waived)
                 || it.because != FireReason::Matched
                 || it.consequence != Consequence::RequireApproval
                 || remaining.iter().any(|other| other.rule.id == it.rule.id)
         });
 
         if fired.len() < count {
-            let matched = |rule| FiredRule::new(rule, FireReason::Matched, input);
+            let matched = |(_, rule)| FiredRule::new(rule, FireReason::Matched, input);
             fired.extend(exceptions.into_iter().map(matched));
             fired.sort_by_key(|it| it.rule.id.as_str());
             fired.dedup_by_key(|it| it.rule.id.as_str());
@@ -280,12 +296,12 @@ impl RuleSet {
     }
 
     /// Returns the mildest exception for each risk of a call, or `None` if one has none.
-    fn covering(&self, facts: &v1::Facts, now: UnixNanos) -> Option<Vec<&Rule>> {
+    fn covering(&self, facts: &v1::Facts, now: UnixNanos) -> Option<Vec<(&Exception, &Rule)>> {
         let mildest = |risk: Risk| {
             let matching = self.exceptions.iter();
             let matching = matching.filter(|it| it.covers(&risk, facts, now));
-            let rules = matching.filter_map(|it| self.rule(&it.id));
-            rules.min_by_key(|rule| rule.consequence)
+            let rules = matching.filter_map(|it| Some((it, self.rule(&it.id)?)));
+            rules.min_by_key(|(it, rule)| (it.waives.is_none(), rule.consequence))
         };
 
         let risks = facts.tags.iter().filter_map(|tag| Risk::from_tag(tag));

@@ -58,7 +58,7 @@ pub enum RuleFault {
     /// An unknown annotation.
     #[error(
         "`@{0}` is not an annotation of rules; these are id, containment, severity, on_error, \
-         asi, mode, description, with_identities"
+         asi, mode, description, with_identities, approver"
     )]
     UnknownAnnotation(String),
     /// An annotation has an invalid value.

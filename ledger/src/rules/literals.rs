@@ -24,9 +24,43 @@ pub struct ImpossibleLiteral {
     pub hint: String,
 }
 
+/// A text that a rule compares a fact with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ComparedText {
+    /// The id of the rule.
+    pub rule: String,
+    /// The fact, such as `tool`.
+    pub fact: String,
+    /// The text.
+    pub text: String,
+}
+
 impl RuleSet {
     /// Returns the texts in the rules that no event can match.
     pub fn impossible_literals(&self) -> Vec<ImpossibleLiteral> {
+        let impossible = |ComparedText { rule, fact, text }| {
+            Some(ImpossibleLiteral {
+                hint: hint(&fact, &text)?,
+                literal: text,
+                rule,
+                fact,
+            })
+        };
+        self.all_compared_texts()
+            .into_iter()
+            .filter_map(impossible)
+            .collect()
+    }
+
+    /// Returns the other texts in the rules.
+    pub fn compared_texts(&self) -> Vec<ComparedText> {
+        let mut all = self.all_compared_texts();
+        all.retain(|it| hint(&it.fact, &it.text).is_none());
+        all
+    }
+
+    fn all_compared_texts(&self) -> Vec<ComparedText> {
         let mut found = Vec::new();
         for candidate in &self.candidates {
             let policies: Vec<_> = super::on_deep_stack(|| {
@@ -44,14 +78,11 @@ impl RuleSet {
                     pending.push(operands);
 
                     for (fact, literal) in comparisons(operator, operands) {
-                        if let Some(hint) = hint(fact, literal) {
-                            found.push(ImpossibleLiteral {
-                                rule: candidate.id.clone(),
-                                fact: fact.to_owned(),
-                                literal: literal.to_owned(),
-                                hint,
-                            });
-                        }
+                        found.push(ComparedText {
+                            rule: candidate.id.clone(),
+                            fact: fact.to_owned(),
+                            text: literal.to_owned(),
+                        });
                     }
                 }
             }

@@ -34,6 +34,8 @@ impl RuleSet {
             let exceeded = stopping(&v1::Facts {
                 records,
                 session_records: COUNT_MAX,
+                person_records_day: COUNT_MAX,
+                agent_records_day: COUNT_MAX,
                 ..counted.clone()
             });
             limits.extend(exceeded.into_iter().filter(|it| !anyway.contains(it)));

@@ -87,6 +87,9 @@ pub(crate) struct SessionCounts {
     /// The fingerprints of its newest calls, oldest first.
     #[prost(fixed32, repeated, tag = "34")]
     pub(crate) recent_calls: Vec<u32>,
+    /// The records that allowed calls have asked for, and not yet returned. From apply version 7.
+    #[prost(uint64, tag = "35")]
+    pub(crate) reserved_records: u64,
 }
 
 /// A row of [`Table::SessionTraits`]: the session state that rarely changes.

@@ -75,6 +75,14 @@ pub(crate) enum Set {
     /// The access tokens that may not have expired by a running number, and without a member the ends
     /// of that queue.
     LiveTokens = 34,
+    /// The totals of the last day by tenant, by person, agent or resource, and by unit.
+    DayCounters = 35,
+    /// For each agent, the ends of the queue of the counters that it has created.
+    DayQueues = 36,
+    /// Their keys, by agent and running number.
+    DayQueueSlots = 37,
+    /// The approvers of each rule that has ever named a group.
+    RuleApprovers = 38,
 }
 
 /// Returns whether the set with this number has its rows under a session's scope.

@@ -426,6 +426,9 @@ pub(crate) struct ApprovalRow {
     /// The end of the scope that the approver chose; 0 if they chose none.
     #[prost(fixed64, tag = "15")]
     pub(crate) scope_until_unix_ns: u64,
+    /// Those who have approved, if a rule names a group.
+    #[prost(message, repeated, tag = "16")]
+    pub(crate) approvers: Vec<v1::Approver>,
 }
 
 /// A row of [`Table::Incidents`].

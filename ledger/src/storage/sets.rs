@@ -210,6 +210,37 @@ pub(crate) fn call_totals(scope: &[u8], first_report: EntryIndex) -> RowKey {
     key::join(&[&[Set::SessionCalls as u8], scope, &key::entry(first_report)])
 }
 
+/// The key of what a session's call counts towards the daily limits.
+pub(crate) fn call_usage(scope: &[u8], first_report: EntryIndex) -> RowKey {
+    key::join(&[&call_totals(scope, first_report), &[0]])
+}
+
+/// The key of a daily counter. `holder` is the digest of a person, an agent or a resource.
+pub(crate) fn day_counter(tenant: &str, holder: &[u8], unit: &str) -> RowKey {
+    key::join(&[
+        &[Set::DayCounters as u8],
+        &key::length(tenant),
+        tenant.as_bytes(),
+        holder,
+        unit.as_bytes(),
+    ])
+}
+
+/// The key of the queue of an agent's daily counters.
+pub(crate) fn day_queue(tenant: &str, agent: &[u8]) -> RowKey {
+    key::join(&[
+        &[Set::DayQueues as u8],
+        &key::length(tenant),
+        tenant.as_bytes(),
+        agent,
+    ])
+}
+
+/// The key of a rule's approvers.
+pub(crate) fn rule_approvers(rule: &str) -> RowKey {
+    prefix(Set::RuleApprovers, rule.as_bytes())
+}
+
 /// The key of the credential that a session is bound to.
 pub(crate) fn bound_credential(session: &[u8]) -> RowKey {
     prefix(Set::SessionCredential, session)

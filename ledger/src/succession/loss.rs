@@ -15,6 +15,8 @@ pub(super) fn end_approvals(writes: &mut WriteSet<'_>, now: UnixNanos) -> Result
         if row.verdict() == v1::Verdict::Allow {
             row.expires_unix_ns = row.expires_unix_ns.min(now.0);
             row.scope_until_unix_ns = row.scope_until_unix_ns.min(now.0);
+        } else {
+            row.approvers.clear();
         }
     })?;
     end_scopes(writes, now.0)

@@ -2,6 +2,8 @@
 //!
 //! Invariant: no verdict becomes milder, neither now nor when the true time reaches the false one.
 
+use crate::events::facts::day_counters::{self, CounterRow, QueueRow};
+use crate::ids::UnixNanos;
 use proofline_proto::v1;
 use prost::Message;
 
@@ -34,6 +36,9 @@ pub(super) fn redate_rows(
         &[],
         |approval: &mut ApprovalRow| {
             approval.expires_unix_ns = approval.expires_unix_ns.min(now);
+            for approver in &mut approval.approvers {
+                approver.expires_unix_ns = approver.expires_unix_ns.min(now);
+            }
             if approval.asked_unix_ns > after_unix_ns
                 || approval.verdict() == v1::Verdict::Unspecified
             {
@@ -92,6 +97,28 @@ pub(super) fn redate_rows(
             request.expires_unix_ns = request
                 .expires_unix_ns
                 .min(now.saturating_add(OPEN_REQUEST_KEPT_NS));
+        },
+    )?;
+
+    // What is dated in the future would count against the daily limits until then.
+    let hour = day_counters::hour(UnixNanos(now));
+    rewrite(
+        writes,
+        Table::Members,
+        &[Set::DayCounters as u8],
+        |counter: &mut CounterRow| {
+            counter
+                .hours
+                .iter_mut()
+                .for_each(|it| it.hour = it.hour.min(hour));
+        },
+    )?;
+    rewrite(
+        writes,
+        Table::Members,
+        &[Set::DayQueues as u8],
+        |queue: &mut QueueRow| {
+            queue.overflow_hour = queue.overflow_hour.min(Some(hour));
         },
     )?;
 

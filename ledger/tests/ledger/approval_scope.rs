@@ -102,6 +102,7 @@ impl PackedWorld {
             public_key: public(&key(77)),
             roles: vec![v1::OperatorRole::Responder.into()],
             subject: "ann".to_owned(),
+            groups: Vec::new(),
         });
         // It is registered already from the second approval on.
         drop(self.world.command(

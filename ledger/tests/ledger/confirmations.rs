@@ -69,6 +69,8 @@ impl Log {
             reason: "mine".to_owned(),
             confirmation: true,
             scope_until_unix_ns: 0,
+            approvers: Vec::new(),
+            partial: false,
         }
     }
 

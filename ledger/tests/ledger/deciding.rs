@@ -396,6 +396,7 @@ fn self_or_unrequested_approval_is_refused() {
         public_key: crate::world::public(&crate::world::key(77)),
         roles: vec![v1::OperatorRole::Responder.into()],
         subject: "u-1".to_owned(),
+        groups: Vec::new(),
     };
     world
         .command(

@@ -9,6 +9,7 @@
 )]
 
 mod approval_scope;
+mod approver_groups;
 mod bounded_state;
 mod bundles;
 mod canonical;
@@ -20,6 +21,7 @@ mod confirmations;
 mod containment;
 mod context;
 mod contract;
+mod daily_limits;
 mod deciding;
 mod duplicates;
 mod evidence;

@@ -583,6 +583,7 @@ fn self_approval_is_refused_with_any_key() {
         public_key: public(&key(77)),
         roles,
         subject: "u-1".to_owned(),
+        groups: Vec::new(),
     };
     world
         .command(

@@ -1,7 +1,7 @@
 //! The announcement of the answer to an approval request.
 
 use proofline_ledger::QueuedMessage;
-use proofline_proto::v1::{Event, ResolveApproval, SignedCommand, Verdict};
+use proofline_proto::v1::{ApproverQuorum, Event, ResolveApproval, SignedCommand, Verdict};
 use proofline_util::console::ConsoleLinks;
 use proofline_verifier::{escape, format_rfc3339};
 use serde::Serialize;
@@ -35,6 +35,8 @@ struct AnswerData<'a> {
     answer: &'static str,
     operator_ids: Vec<&'a str>,
     reason: &'a str,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    still_needed: String,
     link: String,
     escalated_from: &'a str,
 }
@@ -63,11 +65,18 @@ impl Answer {
             answer: self.verb(),
             operator_ids: self.signers(),
             reason: &resolution.reason,
+            still_needed: ApproverQuorum::describe(&signal.still_needed),
             link,
             escalated_from: &message.escalated_from,
         };
         let payload = WebhookEnvelope {
-            r#type: "approval.answered".to_owned(),
+            // A receiver that does not know partial approvals must not close its request.
+            r#type: if resolution.partial {
+                "approval.endorsed"
+            } else {
+                "approval.answered"
+            }
+            .to_owned(),
             timestamp: format_rfc3339(message.committed.0),
             data,
         };
@@ -87,13 +96,14 @@ impl Answer {
 
         ChatMessage {
             sentence: format!(
-                "{} {} request {} of {} for {}{call}. Reason: {}.",
+                "{} {} request {} of {} for {}{call}. Reason: {}.{}",
                 defanged(&self.signers().join(", ")),
                 self.verb(),
                 resolution.intent_index,
                 defanged(&message.signal.agent_id),
                 defanged(&message.signal.principal_subject),
                 defanged(resolution.reason.trim_end_matches('.')),
+                notice::needed_sentence(&ApproverQuorum::describe(&message.signal.still_needed)),
             ),
             link: links.approval(&resolution.tenant_id, resolution.intent_index),
             link_label: "Open the request",
@@ -109,6 +119,7 @@ impl Answer {
     fn verb(&self) -> &'static str {
         match self.resolution.verdict() {
             Verdict::Allow if self.resolution.confirmation => "confirmed",
+            Verdict::Allow if self.resolution.partial => "endorsed",
             Verdict::Allow => "approved",
             _ => "refused",
         }

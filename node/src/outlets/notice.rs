@@ -2,6 +2,7 @@
 //! finding.
 
 use proofline_ledger::{QueuedMessage, limits::APPROVAL_WAITS_NS};
+use proofline_proto::v1::ApproverQuorum;
 use proofline_proto::v1::{ActionIntent, ActionVerb, Decision, Event, SignalKind, event::Body};
 use proofline_text::shell::quote;
 use proofline_util::console::ConsoleLinks;
@@ -48,6 +49,9 @@ struct NoticeData<'a> {
     severity: String,
     /// The deadline of the approval request; empty for a finding.
     answer_until: String,
+    /// Who must approve, if a rule names a group.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    still_needed: String,
     /// The command that approves the request, or that shows the event.
     command: String,
     /// The same in the console.
@@ -167,6 +171,7 @@ fn data<'a>(
         rule_description: description,
         severity: signal.severity().label().to_ascii_lowercase(),
         answer_until,
+        still_needed: ApproverQuorum::describe(&signal.still_needed),
         command,
         link: link(&links, &event.tenant_id, message.entry.0),
         escalated_from: &message.escalated_from,
@@ -208,7 +213,8 @@ fn sentence(data: &NoticeData<'_>, kind: SignalKind) -> String {
             defanged(&why)
         )
     } else if kind == SignalKind::ApprovalWaits {
-        format!("{agent} asks for an approval{whom}: {action}{on}{more}. {why}.")
+        let needed = needed_sentence(&data.still_needed);
+        format!("{agent} asks for an approval{whom}: {action}{on}{more}. {why}.{needed}")
     } else {
         let caveat = match (data.is_of_target, data.agent_id.is_empty()) {
             (false, _) => "",
@@ -222,6 +228,14 @@ fn sentence(data: &NoticeData<'_>, kind: SignalKind) -> String {
             "{agent}{whom}: {action}{on}{more}. {} finding, {}: {why}.{caveat}",
             data.severity, data.verdict
         )
+    }
+}
+
+/// Returns the sentence that says who must approve, after a space; nothing if no rule names a group.
+pub(super) fn needed_sentence(still_needed: &str) -> String {
+    match still_needed {
+        "" => String::new(),
+        needed => format!(" It still needs {needed}."),
     }
 }
 

@@ -142,7 +142,15 @@ impl LogEntry {
             | Body::InheritedPasskey(_) => None,
         };
 
-        let (event, of_event) = event.unzip();
+        let (mut event, of_event): (Option<v1::Event>, _) = event.unzip();
+        if let Some(Err(error)) = event.as_mut().map(v1::Event::unpack_accesses) {
+            let reason = error.to_string();
+            return Err(CanonicalError::Unreadable {
+                message: "Event",
+                reason,
+            }
+            .into());
+        }
 
         let verdict = core.decision.as_ref().map_or(0, |it| it.verdict);
         let understood = if v1::Verdict::try_from(verdict).is_err() || is_later_body(&body, bytes) {

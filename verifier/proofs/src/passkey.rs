@@ -1,6 +1,7 @@
 //! The signatures of passkeys. Written from docs/reference/formats.md, section 6.5, independently
 //! of the ledger's check.
 
+use crate::registry::Signer;
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use p256::ecdsa::{Signature, VerifyingKey, signature::Verifier as _};
 use proofline_proto::v1::{self, command::Action};
@@ -41,7 +42,13 @@ pub(crate) fn may_sign(
 
     tenant != "*"
         && registration.tenants.iter().any(|allowed| {
-            allowed.tenant_id == *tenant && (is_confirmation || !allowed.confirms_only)
+            let signer = Signer {
+                operator_id: &registration.operator_id,
+                subject: &allowed.subject,
+                groups: &allowed.groups,
+                has_role: !allowed.confirms_only,
+            };
+            allowed.tenant_id == *tenant && (is_confirmation || signer.may_sign(action))
         })
         && command.signatures.len() == 1
         && command.expires_unix_ns.saturating_sub(committed_unix_ns) <= COMMAND_LIFE_MAX_NS

@@ -2,6 +2,7 @@
 //! follow it.
 
 mod commands;
+mod signer;
 mod succession;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,7 @@ use v1::command::Action;
 use self::commands::carry_out;
 pub(crate) use self::commands::{CommandObject, command_names};
 pub use self::commands::{command_authority, command_in_words};
+pub(crate) use self::signer::Signer;
 pub use self::succession::SuccessionError;
 use crate::canonical::{CanonicalError, decode_canonical, decode_known};
 use crate::check::{Outcome, Refusal};
@@ -368,12 +370,24 @@ impl Registry {
                     passkey::verify_assertion(passkey, command, signature, assertion)
                 }
                 None => {
-                    self.check_signer(index, signature, role)?;
+                    self.check_signer(index, signature, &action, role)?;
                     verify_command_signature(command, signature)
                 }
             };
             verified.map_err(|source| CommandError::Signature { index, source })?;
             signers.insert(&signature.public_key);
+        }
+
+        // Nobody approves for a group without signing.
+        let has_signed = |id: &str| command.signatures.iter().any(|it| it.operator_id == id);
+        if let Action::ResolveApproval(answer) = &action
+            && let Some(absent) = answer
+                .approvers
+                .iter()
+                .find(|it| !has_signed(&it.operator_id))
+        {
+            let operator = absent.operator_id.clone();
+            return Err(CommandError::RoleMissing { index, operator });
         }
 
         // Distinct keys are counted, so that one signer cannot meet a two-person rule by signing
@@ -395,6 +409,7 @@ impl Registry {
         &self,
         index: EntryIndex,
         by: &v1::CommandSignature,
+        action: &Action,
         role: v1::OperatorRole,
     ) -> Result<(), CommandError> {
         let operator = by.operator_id.clone();
@@ -408,7 +423,9 @@ impl Registry {
             RegistrationStatus::Current(known) if known.public_key != by.public_key => {
                 Err(CommandError::OtherKey { index, operator })
             }
-            RegistrationStatus::Current(known) if !known.roles.contains(&role.into()) => {
+            RegistrationStatus::Current(known)
+                if !Signer::from_key(known, role).may_sign(action) =>
+            {
                 Err(CommandError::RoleMissing { index, operator })
             }
             RegistrationStatus::Current(_) => Ok(()),

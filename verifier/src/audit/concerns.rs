@@ -30,6 +30,7 @@ impl Audit {
         };
 
         of(Topic::Refusals, self.blocked_calls_that_ran())
+            .chain(of(Topic::Approvals, self.missing_approvers()))
             .chain(self.target_concerns())
             .chain(of(Topic::Refusals, self.denied_after_they_ran()))
             .chain(of(Topic::Findings, self.overpayments()))
@@ -95,6 +96,40 @@ impl Audit {
             .into_iter()
             .chain(lines)
             .collect()
+    }
+
+    /// Counts the signed approvals of each granted request again, against the rules of that time.
+    fn missing_approvers(&self) -> Vec<String> {
+        let mut lacking = Vec::new();
+        for request in self
+            .approvals
+            .requests
+            .iter()
+            .filter(|it| it.verdict() == Verdict::Allow)
+        {
+            let rules = request
+                .rules
+                .iter()
+                .filter_map(|id| self.rules.rule_at(request.resolved_index, id));
+            for (group, needed) in rules
+                .filter(|it| !it.only_observes())
+                .flat_map(|it| &it.quorum)
+            {
+                let members = request.approvers.iter().filter(|it| it.group == *group);
+                let operators = BTreeSet::from_iter(members.clone().map(|it| &it.operator_id));
+                let people = BTreeSet::from_iter(members.map(|it| &it.subject));
+                if operators.len().min(people.len()) < *needed {
+                    lacking.push(format!(
+                        "request {}, which needed {needed} of {group}",
+                        request.intent_index
+                    ));
+                }
+            }
+        }
+        Vec::from_iter(listed(
+            "Granted without enough approvers in this file",
+            lacking,
+        ))
     }
 
     fn overpayments(&self) -> Vec<String> {

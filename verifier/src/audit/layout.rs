@@ -69,6 +69,9 @@ differences! {
         SettingsTable,
     }
     6 => {
+        /// A pack lists who approved a call for which group.
+        ApproversTable,
+
         /// A call is one row however often it was asked for, and the sample is drawn from these rows.
         WholeCalls,
     }

@@ -1,6 +1,7 @@
 //! Where the tables of layout 5 differ from those of layout 4: docs/reference/audit-tables.md.
 //! Every byte of them is part of the format.
 
+use crate::control::Topic;
 use proofline_proto::v1::EntryKind;
 
 use super::reach::ReachQuery;
@@ -28,6 +29,8 @@ impl Audit {
                 }
             }),
             (self.has_calls_table() && has_records).then(|| self.call_resources()),
+            (self.has(Difference::ApproversTable) && self.topics.contains(&Topic::Approvals))
+                .then(|| self.approvers()),
             in_pack(Difference::SettingsTable).then(|| self.settings.table(start)),
             in_pack(Difference::ErasureRequests).then(|| self.erasure_table()),
         ];

@@ -22,6 +22,26 @@ impl Audit {
         }
     }
 
+    pub(super) fn approvers(&self) -> Table {
+        let requests = self.approvals.requests.iter();
+        Table::new(
+            "approvers",
+            requests.flat_map(|request| {
+                request
+                    .approvers
+                    .iter()
+                    .map(|it| (request.intent_index, it))
+            }),
+            &[
+                ("request_entry", &|(request, _)| request.to_string()),
+                ("operator", &|(_, it)| it.operator_id.clone()),
+                ("person", &|(_, it)| it.subject.clone()),
+                ("group", &|(_, it)| it.group.clone()),
+                ("decision_entry", &|(_, it)| it.entry_index.to_string()),
+            ],
+        )
+    }
+
     pub(super) fn call_resources(&self) -> Table {
         let calls = self.folded.calls.whole();
         let mut rows = Vec::new();

@@ -103,14 +103,22 @@ impl Settings {
 
     fn add_operator(&mut self, operator: &v1::OperatorKey, at: Moment) {
         let is_responder = operator.roles().any(|it| it == v1::OperatorRole::Responder);
+        let groups = operator.groups.iter().map(|group| format!("group {group}"));
+        let rights = Vec::from_iter(
+            is_responder
+                .then(|| "responder".to_owned())
+                .into_iter()
+                .chain(groups),
+        )
+        .join(", ");
         let value = match operator.subject.as_str() {
-            "" => "responder without a person".to_owned(),
-            person => format!("responder; person: {person}"),
+            "" => format!("{rights} without a person"),
+            person => format!("{rights}; person: {person}"),
         };
         self.set(
             APPROVER,
             &operator.operator_id,
-            is_responder.then_some(value),
+            (!rights.is_empty()).then_some(value),
             at,
         );
     }

@@ -106,6 +106,15 @@ impl AgentAccess {
         entries: impl IntoIterator<Item = &'a LogEntry>,
         grants: &Grants,
     ) -> Self {
+        Self::with_targets(entries, grants, &BTreeSet::new())
+    }
+
+    /// The same, given the first reports of the blocked calls that a target has seen run.
+    pub fn with_targets<'a>(
+        entries: impl IntoIterator<Item = &'a LogEntry>,
+        grants: &Grants,
+        seen_run: &BTreeSet<u64>,
+    ) -> Self {
         let entries = Vec::from_iter(entries);
         let calls = Calls::from_iter(entries.iter().copied());
 
@@ -131,7 +140,11 @@ impl AgentAccess {
                 class,
                 ran_despite_block: false,
                 exceeds_purpose: attempt.exceeds_purpose(),
-                fate: attempt.fate(),
+                fate: if seen_run.contains(&entry.index.0) {
+                    Fate::Ran
+                } else {
+                    attempt.fate()
+                },
             };
             access.count(&call, grants);
             if call.fate == Fate::Ran {

@@ -143,9 +143,11 @@ pub enum ApprovalAnswer {
 }
 
 impl ApprovalAnswer {
-    /// Returns the entry of the request that a command answers, and the answer.
+    /// Returns the entry of the request that a command answers, and the answer. A partial approval
+    /// is none.
     pub fn from_command(command: &Action) -> Option<(u64, Self)> {
         match command {
+            Action::ResolveApproval(answer) if answer.partial => None,
             Action::ResolveApproval(answer) if answer.confirmation => {
                 Some((answer.intent_index, Self::Confirmed))
             }
@@ -451,6 +453,17 @@ impl Approvals {
 pub(crate) fn record_answer(request: &mut v1::Approval, entry: &LogEntry) {
     let signed = v1::OperatorDecision::new(entry.index.0, entry.committed_unix_ns, &entry.body);
     if let Some(Action::ResolveApproval(answer)) = action_of(entry) {
+        request
+            .approvers
+            .extend(answer.approvers.into_iter().map(|approver| v1::Approver {
+                entry_index: entry.index.0,
+                expires_unix_ns: answer.expires_unix_ns,
+                ..approver
+            }));
+        if answer.partial {
+            return;
+        }
+
         request.verdict = answer.verdict;
         request.expires_unix_ns = answer.expires_unix_ns;
         request.confirmation = answer.confirmation;

@@ -107,6 +107,11 @@ impl RuleHistory {
         shared.or_else(|| self.exceptions.get(id))
     }
 
+    /// Returns a rule as it was in force at an index, if its text is known.
+    pub fn rule_at(&self, index: u64, id: &str) -> Option<&Rule> {
+        self.in_force_since(index).next()??.get(id)
+    }
+
     /// Returns every rule that was in force at an index or later, as it was last, and whether the
     /// text of every such set is known.
     pub fn since(&self, index: u64) -> (BTreeMap<&str, &Rule>, bool) {

@@ -9,7 +9,7 @@ use proofline_util::clock;
 use proofline_verifier::escape;
 use proofline_views::{
     self as views, Connection, Listing,
-    approval::{Approval, ApprovalState, StaleReason},
+    approval::{Approval, ApprovalState, PARTIAL_APPROVAL_LIFE, Signers, StaleReason},
     describe,
 };
 
@@ -21,6 +21,8 @@ use crate::{
 
 /// Limit of calls per list whose arguments are read: each read adds a log entry.
 pub(super) const READ_MAX: usize = 50;
+/// How long an answer is valid by default.
+const DEFAULT_LIFE: Duration = Duration::from_mins(30);
 /// Characters of a call that a list shows.
 const CALL_CHARACTERS: usize = 100;
 
@@ -95,9 +97,10 @@ pub(crate) struct ResolveArguments {
     /// Reason, recorded in the log
     #[arg(long)]
     reason: String,
-    /// Minutes that the decision is valid, at most 1,440
-    #[arg(long, value_name = "MINUTES", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=1440))]
-    holds_for: u64,
+    /// Minutes that the decision is valid, at most 1,440 [default: 30; 1,380 while the call needs
+    /// further approvers]
+    #[arg(long, value_name = "MINUTES", value_parser = clap::value_parser!(u64).range(1..=1440))]
+    holds_for: Option<u64>,
     #[command(flatten)]
     signing: SigningArguments,
 }
@@ -377,8 +380,10 @@ async fn answer(
         None => (),
     }
 
-    let effect = if verdict == v1::Verdict::Allow {
+    let effect = if verdict == v1::Verdict::Allow && request.still_needed.is_empty() {
         "lets through"
+    } else if verdict == v1::Verdict::Allow {
+        "approves"
     } else {
         "refuses"
     };
@@ -389,29 +394,51 @@ async fn answer(
         details(&request)
     );
 
-    if verdict == v1::Verdict::Allow {
-        let approvers = signer_ids(&arguments.signing.signers, connection)?;
-        views::approval::check_approvers(&request, &approvers, connection).await?;
-    }
-
-    let expires = clock::to_unix_ns(now + Duration::from_secs(arguments.holds_for * 60));
-    let approval = v1::ResolveApproval {
+    let mut approval = v1::ResolveApproval {
         tenant_id: request.tenant_id.clone(),
         session_id: request.session_id.clone(),
         intent_index: request.intent_index,
         action_digest: request.action_digest.clone(),
         verdict: verdict.into(),
-        expires_unix_ns: expires,
         reason: arguments.reason,
-        confirmation: false,
         scope_until_unix_ns: scope_until_unix_ns.unwrap_or(0),
+        ..Default::default()
     };
-    submit(
+    if verdict == v1::Verdict::Allow {
+        let signers = signer_ids(&arguments.signing.signers, connection)?;
+        views::approval::check_approvers(&request, &signers, connection).await?;
+        views::approval::name_approvers(
+            &mut approval,
+            &request,
+            Signers::Keys(&signers),
+            connection,
+        )
+        .await?;
+    }
+
+    let life = match arguments.holds_for {
+        Some(minutes) => Duration::from_mins(minutes),
+        None if approval.partial => PARTIAL_APPROVAL_LIFE,
+        None => DEFAULT_LIFE,
+    };
+    approval.expires_unix_ns = clock::to_unix_ns(now + life);
+
+    let remaining = v1::ApproverQuorum::remaining(&request.still_needed, &approval.approvers);
+    let is_partial = approval.partial;
+    let output = submit(
         Action::ResolveApproval(approval),
         &arguments.signing,
         connection,
     )
-    .await
+    .await?;
+    Ok(if is_partial {
+        output.with_note(format!(
+            "the call stays held: it still needs {}",
+            v1::ApproverQuorum::describe(&remaining)
+        ))
+    } else {
+        output
+    })
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 mod erasure;
 pub(crate) mod hold;
+mod person;
 pub(crate) mod retention;
 mod status;
 
@@ -65,8 +66,9 @@ pub(crate) enum PayloadCommand {
     #[command(after_help = "Examples:\n  \
                       proofline payload status --issuer https://idp.acme.example --person 00u1 \
                       --tenant acme\n  \
-                      proofline payload status --entry 41 --tenant acme")]
-    Status(erasure::TargetArguments),
+                      proofline payload status --entry 41 --tenant acme\n  \
+                      proofline payload status --person c42 --list --out c42.json --tenant acme")]
+    Status(status::StatusArguments),
     /// Protect payloads from erasure: legal holds
     #[command(subcommand)]
     Hold(hold::HoldCommand),

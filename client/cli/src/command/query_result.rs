@@ -138,3 +138,22 @@ pub(super) fn nothing_found(summary: &AnswerSummary) -> &'static str {
         ""
     }
 }
+
+/// Says what a read of all of a tenant's entries rests on, and returns its exit code.
+pub(super) fn basis_of_scan(result: Option<&QueryResult>, unserved_logs: &[u32]) -> (String, Exit) {
+    match (
+        result,
+        proofline_views::calls::unserved_notice(unserved_logs),
+    ) {
+        (_, Some(notice)) => (format!("INCOMPLETE: {notice}"), Exit::Undecided),
+        (Some(result), None) => (
+            summary(result).trim_end().to_owned(),
+            exit_of(result.completeness()),
+        ),
+        (None, None) => (
+            "NOT PROVEN: one node reported the entries. A reader of all tenants gets a proof"
+                .to_owned(),
+            Exit::Done,
+        ),
+    }
+}

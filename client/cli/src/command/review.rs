@@ -1,5 +1,6 @@
 //! `proofline review`: compliance reports from entries that are verified and proven complete.
 
+mod scopes;
 mod sign_off;
 pub(crate) mod unasked;
 pub(crate) mod unresolved;
@@ -26,7 +27,7 @@ use proofline_views::{
 
 use super::{findings::FindingCounts, query_result, targets};
 use crate::{
-    arguments::WindowArguments,
+    arguments::{ToolMapArguments, WindowArguments},
     output::{CommandOutput, Length, content_block, not_proven, table},
 };
 
@@ -107,6 +108,9 @@ Examples:
         #[command(flatten)]
         window: WindowArguments,
     },
+    /// List who has read or searched prompts, arguments and results; needs a role for all tenants
+    #[command(after_help = "Example:\n  proofline review readers --from 30d")]
+    Readers(WindowArguments),
     /// List calls that were allowed and have no outcome
     #[command(
         after_help = "Example:\n  proofline review unresolved --tenant acme --older-than 600"
@@ -170,15 +174,37 @@ pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Resu
             if period.is_some_and(|period| period.to_unix_ns > views::clock::now_ns()) {
                 window.to = None;
             }
-            let report = views::review::access(&agent, &tenant, &window, connection)
+            let maps = ToolMapArguments::default()
+                .load_with_activated(connection)
+                .await?;
+            let offered = maps.selection.tools.token_scopes(&agent);
+            let report = views::review::access(&agent, &tenant, offered, &window, connection)
                 .await?
                 .value;
             Ok(output(
-                access(&report),
+                access(&report) + &scopes::text(&report),
                 report.summary.clone(),
                 &report.not_proven.clone(),
                 report,
             ))
+        }
+        ReviewCommand::Readers(window) => {
+            let found = views::review::content_reads(&window.into(), connection).await?;
+            let rows = found.reads.iter().cloned().map(|it| {
+                [
+                    it.index.to_string(),
+                    it.committed,
+                    it.reader,
+                    it.tenant,
+                    it.content,
+                    it.reason,
+                ]
+            });
+            let text = table(
+                ["ENTRY", "COMMITTED", "READER", "TENANT", "READ", "REASON"],
+                rows,
+            );
+            Ok(output(text, found.summary.clone(), &[], found))
         }
         ReviewCommand::Coverage { tenant, window } => {
             let report = views::review::coverage(tenant.as_deref(), &window.into(), connection)

@@ -9,9 +9,12 @@ mod explain;
 mod learn;
 mod observed;
 pub(super) mod pack;
+mod rehearsal;
 mod scenario;
 mod show;
-pub(super) mod simulate;
+mod simulate;
+mod trial;
+mod unknown_names;
 
 use std::{
     fmt::Write as _,
@@ -48,7 +51,12 @@ without findings. \"as\" names an intent, and \"@name\" refers to its event id.
    \"steps\": [{\"event\": {\"action_intent\": {\"verb\": \"resource_delete\", \"tool\": {\"name\": \"drop\"}}},
               \"verdict\": \"deny\", \"findings\": [\"no-drop\"]}]}
 
-Other steps: {\"wait_s\": 60}, {\"command\": {\"register_agent\": {...}}}; {\"repeat\": 9, \"event\": ...} checks the last one.
+A call is read by the maps of --tools. With a result it has run, unless it is denied. \"event\" can give it a session or a person:
+
+  {\"call\": {\"server\": \"crm\", \"tool\": \"refund\", \"arguments\": {\"amount\": 900}, \"result\": {\"ok\": true}},
+   \"event\": {\"session\": {\"session_id\": \"s-2\"}}, \"verdict\": \"require_approval\", \"findings\": [\"large-refund\"]}
+
+Other steps:  {\"wait_s\": 60}, {\"command\": {\"register_agent\": {...}}}; {\"repeat\": 9, \"event\": ...} checks the last one.
 A file holds one scenario or a list of them.
 
 Example:
@@ -75,6 +83,8 @@ pub(crate) enum RulesCommand {
         /// Scenario files (JSON)
         #[arg(required = true)]
         scenarios: Vec<PathBuf>,
+        #[command(flatten)]
+        maps: ToolMapArguments,
     },
     /// Show how tool maps read one call and how rules judge it, without recording it
     #[command(after_help = "Example:\n  \
@@ -147,6 +157,10 @@ pub(crate) enum RulesCommand {
 pub(crate) struct SimulateArguments {
     #[command(flatten)]
     rules: pack::Selection,
+    /// Tool map to try on the stored arguments and results, as for `rules activate`. The log records that
+    /// read. Repeatable [default: those in force]
+    #[arg(long, value_name = "MAP")]
+    tools: Vec<PathBuf>,
     /// First entry index
     #[arg(long, default_value_t = 0)]
     from: u64,
@@ -180,8 +194,16 @@ pub(super) async fn run(
                 &maps.selection.tools,
                 known.as_ref(),
             )
+            .await
         }
-        RulesCommand::Test { file, scenarios } => scenario::run(&pack::read(&file)?, &scenarios),
+        RulesCommand::Test {
+            file,
+            scenarios,
+            maps,
+        } => {
+            let maps = maps.load()?.selection.tools.for_newest_version();
+            scenario::run(&pack::read(&file)?, &maps, &scenarios)
+        }
         RulesCommand::Explain(arguments) => explain::run(&arguments, connect).await,
         RulesCommand::Schema => Ok(CommandOutput::new(
             RuleSet::schema().to_owned(),
@@ -203,7 +225,7 @@ pub(super) async fn run(
     }
 }
 
-fn check(
+async fn check(
     file: &Path,
     denies_everything: bool,
     maps: &ToolMap,
@@ -223,6 +245,7 @@ fn check(
     let rules = describe::count(set.rules().count(), "rule");
     let _ = writeln!(text, "{rules}, digest {digest}");
     err!("{}", dead_rules::warnings(&set, maps));
+    err!("{}", unknown_names::warnings(&set, maps, connection).await);
     let output = CommandOutput::new(text + &warnings(&set), RuleCheck::valid(&set));
     if set.denies_everything() && !denies_everything {
         return Ok(output.with_error(anyhow::anyhow!(

@@ -55,7 +55,16 @@ pub(super) async fn reason(
             return Ok(Some(meant));
         }
     }
-    Ok(None)
+
+    let person = question
+        .starts
+        .iter()
+        .find(|it| it.dimension() == Dimension::Principal);
+    Ok(person.map(|it| format!(
+        "this finds the calls made for a person. For what the ledger has of them as the owner of \
+         records: proofline payload status --list --person {}",
+        escape(&proofline_text::shell::quote(&it.value).to_string())
+    )))
 }
 
 /// Warns if a tenant never had a collector. Call it for an empty result, which a misspelled tenant
@@ -161,7 +170,7 @@ async fn sessions(tenant: &str, connection: &Connection) -> Result<Vec<String>> 
 
 /// Returns a session of the thread with this name, or else the closest known name; `None` if there is
 /// neither, or if the name itself is known.
-fn nearest(typed: &str, known: Vec<String>) -> Option<String> {
+pub(super) fn nearest(typed: &str, known: Vec<String>) -> Option<String> {
     let of_thread = known.iter().find(|it| is_of_thread(it, typed)).cloned();
     let (edits, name) = known
         .into_iter()

@@ -6,6 +6,7 @@ use anyhow::{Result, bail};
 use proofline_filter::Recent;
 use proofline_proto::{
     content::{ARGUMENTS, DropReason, DroppedPayload, OWNERS_MAX, RESULT},
+    feature::Feature,
     v1::{self, FilterItem, FilterStep, event::Body},
 };
 use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolResult, UnreadCall};
@@ -125,6 +126,9 @@ impl Classifier {
             for content in item.content.drain(..) {
                 event.payloads.push(dropped(content)?);
             }
+        }
+        if Feature::WholeLists.is_in(maps.apply_version()) {
+            outcome.pack_accesses();
         }
         Ok(())
     }

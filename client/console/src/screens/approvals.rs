@@ -125,6 +125,9 @@ fn list(at: &RequestContext, requests: &PendingApprovals) -> Markup {
                         "no longer pending"
                     }
                     div.muted { "required by " (text(&request.rules.join(", "))) }
+                    @if !request.still_needed.is_empty() {
+                        div.muted { "needs " (text(&v1::ApproverQuorum::describe(&request.still_needed))) }
+                    }
                 }
             }
         }
@@ -309,7 +312,16 @@ impl Screen for ApprovalsScreen {
                     (note(Tone::Open, "Its session is contained, so the call is denied even if you approve it."))
                 }
                 @if self.is_own_call {
-                    (note(Tone::Open, "This call is made for you, so another responder must approve it."))
+                    (note(Tone::Open, "This call is made for you, so another person must approve it."))
+                }
+                @if !latest.still_needed.is_empty() {
+                    (note(Tone::Open, html! {
+                        "This call still needs " (text(&v1::ApproverQuorum::describe(&latest.still_needed))) "."
+                        @for answer in latest.answers() {
+                            br;
+                            (text(&answer))
+                        }
+                    }))
                 }
                 (form(at, request, call, self.is_own_call))
             }

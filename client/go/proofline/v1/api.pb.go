@@ -2661,6 +2661,8 @@ type Approval struct {
 	Withdrawal       *OperatorDecision      `protobuf:"bytes,20,opt,name=withdrawal,proto3" json:"withdrawal,omitempty"`                                           // the command of `withdrawn_index`
 	Confirmation     bool                   `protobuf:"varint,21,opt,name=confirmation,proto3" json:"confirmation,omitempty"`                                      // the resolution is the requester's own confirmation, and no approval
 	ScopeUntilUnixNs uint64                 `protobuf:"fixed64,22,opt,name=scope_until_unix_ns,json=scopeUntilUnixNs,proto3" json:"scope_until_unix_ns,omitempty"` // the end of the scope that the approver chose; 0: none
+	Approvers        []*Approver            `protobuf:"bytes,23,rep,name=approvers,proto3" json:"approvers,omitempty"`                                             // if a rule names a group: those whose approval counts
+	StillNeeded      []*ApproverQuorum      `protobuf:"bytes,24,rep,name=still_needed,json=stillNeeded,proto3" json:"still_needed,omitempty"`                      // if it is unresolved and a rule names a group: who must still approve
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2847,6 +2849,20 @@ func (x *Approval) GetScopeUntilUnixNs() uint64 {
 		return x.ScopeUntilUnixNs
 	}
 	return 0
+}
+
+func (x *Approval) GetApprovers() []*Approver {
+	if x != nil {
+		return x.Approvers
+	}
+	return nil
+}
+
+func (x *Approval) GetStillNeeded() []*ApproverQuorum {
+	if x != nil {
+		return x.StillNeeded
+	}
+	return nil
 }
 
 // Who signed a command, when, and why. A node leaves it out if its entry is only in an ended log.
@@ -10746,7 +10762,7 @@ var File_proofline_v1_api_proto protoreflect.FileDescriptor
 
 const file_proofline_v1_api_proto_rawDesc = "" +
 	"\n" +
-	"\x16proofline/v1/api.proto\x12\fproofline.v1\x1a\x1fproofline/v1/completeness.proto\x1a\x1eproofline/v1/containment.proto\x1a\x18proofline/v1/event.proto\x1a\x18proofline/v1/entry.proto\x1a\x19proofline/v1/outlet.proto\x1a\x1aproofline/v1/passkey.proto\x1a proofline/v1/tenant_record.proto\"\x11\n" +
+	"\x16proofline/v1/api.proto\x12\fproofline.v1\x1a\x1bproofline/v1/approver.proto\x1a\x1fproofline/v1/completeness.proto\x1a\x1eproofline/v1/containment.proto\x1a\x18proofline/v1/event.proto\x1a\x18proofline/v1/entry.proto\x1a\x19proofline/v1/outlet.proto\x1a\x1aproofline/v1/passkey.proto\x1a proofline/v1/tenant_record.proto\"\x11\n" +
 	"\x0fListLogsRequest\"\x89\x01\n" +
 	"\x10ListLogsResponse\x12,\n" +
 	"\x04logs\x18\x01 \x03(\v2\x18.proofline.v1.LogSummaryR\x04logs\x12 \n" +
@@ -10922,7 +10938,7 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x15ListApprovalsResponse\x124\n" +
 	"\tapprovals\x18\x01 \x03(\v2\x16.proofline.v1.ApprovalR\tapprovals\x12\x1d\n" +
 	"\n" +
-	"next_after\x18\x02 \x01(\x04R\tnextAfter\"\xac\a\n" +
+	"next_after\x18\x02 \x01(\x04R\tnextAfter\"\xa3\b\n" +
 	"\bApproval\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x1d\n" +
 	"\n" +
@@ -10953,7 +10969,9 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"withdrawal\x18\x14 \x01(\v2\x1e.proofline.v1.OperatorDecisionR\n" +
 	"withdrawal\x12\"\n" +
 	"\fconfirmation\x18\x15 \x01(\bR\fconfirmation\x12-\n" +
-	"\x13scope_until_unix_ns\x18\x16 \x01(\x06R\x10scopeUntilUnixNs\"\x8f\x01\n" +
+	"\x13scope_until_unix_ns\x18\x16 \x01(\x06R\x10scopeUntilUnixNs\x124\n" +
+	"\tapprovers\x18\x17 \x03(\v2\x16.proofline.v1.ApproverR\tapprovers\x12?\n" +
+	"\fstill_needed\x18\x18 \x03(\v2\x1c.proofline.v1.ApproverQuorumR\vstillNeeded\"\x8f\x01\n" +
 	"\x10OperatorDecision\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12*\n" +
 	"\x11committed_unix_ns\x18\x02 \x01(\x06R\x0fcommittedUnixNs\x12!\n" +
@@ -11931,35 +11949,37 @@ var file_proofline_v1_api_proto_goTypes = []any{
 	(*ActionIntent)(nil),                 // 180: proofline.v1.ActionIntent
 	(*Commitment)(nil),                   // 181: proofline.v1.Commitment
 	(*Provenance)(nil),                   // 182: proofline.v1.Provenance
-	(Severity)(0),                        // 183: proofline.v1.Severity
-	(IncidentCause)(0),                   // 184: proofline.v1.IncidentCause
-	(IncidentStage)(0),                   // 185: proofline.v1.IncidentStage
-	(*Target)(nil),                       // 186: proofline.v1.Target
-	(*DeclarePurpose)(nil),               // 187: proofline.v1.DeclarePurpose
-	(*RegisterServer)(nil),               // 188: proofline.v1.RegisterServer
-	(*RegisterCollector)(nil),            // 189: proofline.v1.RegisterCollector
-	(Vantage)(0),                         // 190: proofline.v1.Vantage
-	(*SessionMember)(nil),                // 191: proofline.v1.SessionMember
-	(*SessionProof)(nil),                 // 192: proofline.v1.SessionProof
-	(*LineageQuestion)(nil),              // 193: proofline.v1.LineageQuestion
-	(*SignedCommand)(nil),                // 194: proofline.v1.SignedCommand
-	(AgentState)(0),                      // 195: proofline.v1.AgentState
-	(*Deployment)(nil),                   // 196: proofline.v1.Deployment
-	(*OperatorKey)(nil),                  // 197: proofline.v1.OperatorKey
-	(*RegisterPasskey)(nil),              // 198: proofline.v1.RegisterPasskey
-	(Role)(0),                            // 199: proofline.v1.Role
-	(ContainmentAction)(0),               // 200: proofline.v1.ContainmentAction
-	(*IdentityInUse)(nil),                // 201: proofline.v1.IdentityInUse
-	(*Containment)(nil),                  // 202: proofline.v1.Containment
-	(*Outlet)(nil),                       // 203: proofline.v1.Outlet
-	(OutletState)(0),                     // 204: proofline.v1.OutletState
-	(*OutletDelivery)(nil),               // 205: proofline.v1.OutletDelivery
-	(*Signal)(nil),                       // 206: proofline.v1.Signal
-	(*ReadTenantRecordRequest)(nil),      // 207: proofline.v1.ReadTenantRecordRequest
-	(*ListAttestationsRequest)(nil),      // 208: proofline.v1.ListAttestationsRequest
-	(*LineagePage)(nil),                  // 209: proofline.v1.LineagePage
-	(*TenantRecordPage)(nil),             // 210: proofline.v1.TenantRecordPage
-	(*ListAttestationsResponse)(nil),     // 211: proofline.v1.ListAttestationsResponse
+	(*Approver)(nil),                     // 183: proofline.v1.Approver
+	(*ApproverQuorum)(nil),               // 184: proofline.v1.ApproverQuorum
+	(Severity)(0),                        // 185: proofline.v1.Severity
+	(IncidentCause)(0),                   // 186: proofline.v1.IncidentCause
+	(IncidentStage)(0),                   // 187: proofline.v1.IncidentStage
+	(*Target)(nil),                       // 188: proofline.v1.Target
+	(*DeclarePurpose)(nil),               // 189: proofline.v1.DeclarePurpose
+	(*RegisterServer)(nil),               // 190: proofline.v1.RegisterServer
+	(*RegisterCollector)(nil),            // 191: proofline.v1.RegisterCollector
+	(Vantage)(0),                         // 192: proofline.v1.Vantage
+	(*SessionMember)(nil),                // 193: proofline.v1.SessionMember
+	(*SessionProof)(nil),                 // 194: proofline.v1.SessionProof
+	(*LineageQuestion)(nil),              // 195: proofline.v1.LineageQuestion
+	(*SignedCommand)(nil),                // 196: proofline.v1.SignedCommand
+	(AgentState)(0),                      // 197: proofline.v1.AgentState
+	(*Deployment)(nil),                   // 198: proofline.v1.Deployment
+	(*OperatorKey)(nil),                  // 199: proofline.v1.OperatorKey
+	(*RegisterPasskey)(nil),              // 200: proofline.v1.RegisterPasskey
+	(Role)(0),                            // 201: proofline.v1.Role
+	(ContainmentAction)(0),               // 202: proofline.v1.ContainmentAction
+	(*IdentityInUse)(nil),                // 203: proofline.v1.IdentityInUse
+	(*Containment)(nil),                  // 204: proofline.v1.Containment
+	(*Outlet)(nil),                       // 205: proofline.v1.Outlet
+	(OutletState)(0),                     // 206: proofline.v1.OutletState
+	(*OutletDelivery)(nil),               // 207: proofline.v1.OutletDelivery
+	(*Signal)(nil),                       // 208: proofline.v1.Signal
+	(*ReadTenantRecordRequest)(nil),      // 209: proofline.v1.ReadTenantRecordRequest
+	(*ListAttestationsRequest)(nil),      // 210: proofline.v1.ListAttestationsRequest
+	(*LineagePage)(nil),                  // 211: proofline.v1.LineagePage
+	(*TenantRecordPage)(nil),             // 212: proofline.v1.TenantRecordPage
+	(*ListAttestationsResponse)(nil),     // 213: proofline.v1.ListAttestationsResponse
 }
 var file_proofline_v1_api_proto_depIdxs = []int32{
 	7,   // 0: proofline.v1.ListLogsResponse.logs:type_name -> proofline.v1.LogSummary
@@ -12004,218 +12024,220 @@ var file_proofline_v1_api_proto_depIdxs = []int32{
 	182, // 39: proofline.v1.Approval.provenance:type_name -> proofline.v1.Provenance
 	44,  // 40: proofline.v1.Approval.resolution:type_name -> proofline.v1.OperatorDecision
 	44,  // 41: proofline.v1.Approval.withdrawal:type_name -> proofline.v1.OperatorDecision
-	48,  // 42: proofline.v1.ListUnresolvedResponse.intents:type_name -> proofline.v1.UnresolvedIntent
-	47,  // 43: proofline.v1.ListUnresolvedResponse.tokens:type_name -> proofline.v1.LiveToken
-	51,  // 44: proofline.v1.ListIncidentsResponse.incidents:type_name -> proofline.v1.IncidentSummary
-	183, // 45: proofline.v1.IncidentSummary.severity:type_name -> proofline.v1.Severity
-	52,  // 46: proofline.v1.IncidentSummary.steps:type_name -> proofline.v1.IncidentStep
-	184, // 47: proofline.v1.IncidentSummary.cause:type_name -> proofline.v1.IncidentCause
-	185, // 48: proofline.v1.IncidentSummary.next:type_name -> proofline.v1.IncidentStage
-	185, // 49: proofline.v1.IncidentStep.stage:type_name -> proofline.v1.IncidentStage
-	55,  // 50: proofline.v1.PseudonymKeyList.keys:type_name -> proofline.v1.ListedKey
-	58,  // 51: proofline.v1.ListHoldsResponse.holds:type_name -> proofline.v1.HoldSummary
-	186, // 52: proofline.v1.HoldSummary.target:type_name -> proofline.v1.Target
-	187, // 53: proofline.v1.ListPurposesResponse.purposes:type_name -> proofline.v1.DeclarePurpose
-	63,  // 54: proofline.v1.ListServersResponse.servers:type_name -> proofline.v1.ServerSummary
-	188, // 55: proofline.v1.ServerSummary.registration:type_name -> proofline.v1.RegisterServer
-	66,  // 56: proofline.v1.ListToolsResponse.tools:type_name -> proofline.v1.ToolSummary
-	22,  // 57: proofline.v1.GetCollectorHeadResponse.last:type_name -> proofline.v1.LaneHead
-	189, // 58: proofline.v1.GetCollectorHeadResponse.registration:type_name -> proofline.v1.RegisterCollector
-	54,  // 59: proofline.v1.GetCollectorHeadResponse.pseudonym_keys:type_name -> proofline.v1.PseudonymKeyList
-	70,  // 60: proofline.v1.FindEventsRequest.events:type_name -> proofline.v1.EventName
-	190, // 61: proofline.v1.GetSessionBindingRequest.vantage:type_name -> proofline.v1.Vantage
-	179, // 62: proofline.v1.GetSessionBindingResponse.initiator:type_name -> proofline.v1.Principal
-	76,  // 63: proofline.v1.ListErasuresResponse.erasures:type_name -> proofline.v1.ErasureSummary
-	79,  // 64: proofline.v1.GetCheckpointResponse.former:type_name -> proofline.v1.FormerCheckpoint
-	87,  // 65: proofline.v1.ListSessionsResponse.sessions:type_name -> proofline.v1.SessionSummary
-	179, // 66: proofline.v1.SessionSummary.initiator:type_name -> proofline.v1.Principal
-	87,  // 67: proofline.v1.ListSessionResponse.session:type_name -> proofline.v1.SessionSummary
-	191, // 68: proofline.v1.ListSessionResponse.members:type_name -> proofline.v1.SessionMember
-	168, // 69: proofline.v1.ListSessionResponse.statements:type_name -> proofline.v1.BatchStatement
-	164, // 70: proofline.v1.ListSessionResponse.last:type_name -> proofline.v1.ProvenEntry
-	164, // 71: proofline.v1.ProveOwnEntryResponse.entry:type_name -> proofline.v1.ProvenEntry
-	192, // 72: proofline.v1.GetSessionProofResponse.proof:type_name -> proofline.v1.SessionProof
-	193, // 73: proofline.v1.TraceLineageRequest.question:type_name -> proofline.v1.LineageQuestion
-	165, // 74: proofline.v1.TraceLineageRequest.kind:type_name -> proofline.v1.AccessKind
-	164, // 75: proofline.v1.GetRegistrationsResponse.registrations:type_name -> proofline.v1.ProvenEntry
-	194, // 76: proofline.v1.SubmitCommandRequest.command:type_name -> proofline.v1.SignedCommand
-	195, // 77: proofline.v1.ListAgentsRequest.state:type_name -> proofline.v1.AgentState
-	107, // 78: proofline.v1.ListAgentsResponse.agents:type_name -> proofline.v1.AgentSummary
-	195, // 79: proofline.v1.AgentSummary.state:type_name -> proofline.v1.AgentState
-	196, // 80: proofline.v1.AgentSummary.deployment:type_name -> proofline.v1.Deployment
-	110, // 81: proofline.v1.ListCollectorsResponse.collectors:type_name -> proofline.v1.CollectorSummary
-	189, // 82: proofline.v1.CollectorSummary.registration:type_name -> proofline.v1.RegisterCollector
-	113, // 83: proofline.v1.ListOperatorsResponse.operators:type_name -> proofline.v1.OperatorSummary
-	197, // 84: proofline.v1.OperatorSummary.operator:type_name -> proofline.v1.OperatorKey
-	198, // 85: proofline.v1.OperatorSummary.passkeys:type_name -> proofline.v1.RegisterPasskey
-	166, // 86: proofline.v1.ListGrantsResponse.grants:type_name -> proofline.v1.RoleGrant
-	122, // 87: proofline.v1.ClusterStatusResponse.nodes:type_name -> proofline.v1.NodeStatus
-	119, // 88: proofline.v1.ClusterStatusResponse.redundancy:type_name -> proofline.v1.Redundancy
-	118, // 89: proofline.v1.ClusterStatusResponse.clients:type_name -> proofline.v1.ClientStatus
-	199, // 90: proofline.v1.ClientStatus.roles:type_name -> proofline.v1.Role
-	120, // 91: proofline.v1.Redundancy.ended_logs:type_name -> proofline.v1.EndedLogCopies
-	1,   // 92: proofline.v1.Redundancy.last_backup_content:type_name -> proofline.v1.BackupContent
-	3,   // 93: proofline.v1.NodeStatus.role:type_name -> proofline.v1.NodeRole
-	128, // 94: proofline.v1.NodeStatus.payloads:type_name -> proofline.v1.PayloadProgress
-	127, // 95: proofline.v1.NodeStatus.unreached:type_name -> proofline.v1.Unreached
-	126, // 96: proofline.v1.NodeStatus.ending:type_name -> proofline.v1.EndingCertificate
-	125, // 97: proofline.v1.NodeStatus.diverged:type_name -> proofline.v1.Divergence
-	124, // 98: proofline.v1.NodeStatus.problems:type_name -> proofline.v1.HealthProblem
-	123, // 99: proofline.v1.NodeStatus.backups:type_name -> proofline.v1.BackupRecord
-	1,   // 100: proofline.v1.NodeStatus.last_backup_content:type_name -> proofline.v1.BackupContent
-	2,   // 101: proofline.v1.HealthProblem.effect:type_name -> proofline.v1.HealthEffect
-	129, // 102: proofline.v1.PayloadProgress.reached:type_name -> proofline.v1.PayloadReached
-	131, // 103: proofline.v1.ChangeMembershipRequest.add:type_name -> proofline.v1.Member
-	137, // 104: proofline.v1.GetCertificatesResponse.certificates:type_name -> proofline.v1.Certificate
-	140, // 105: proofline.v1.ListContainmentsResponse.containments:type_name -> proofline.v1.ContainmentSummary
-	200, // 106: proofline.v1.ContainmentSummary.action:type_name -> proofline.v1.ContainmentAction
-	186, // 107: proofline.v1.ContainmentSummary.targets:type_name -> proofline.v1.Target
-	201, // 108: proofline.v1.ContainmentSummary.in_use:type_name -> proofline.v1.IdentityInUse
-	44,  // 109: proofline.v1.ContainmentSummary.order:type_name -> proofline.v1.OperatorDecision
-	44,  // 110: proofline.v1.ContainmentSummary.release:type_name -> proofline.v1.OperatorDecision
-	186, // 111: proofline.v1.GetContainmentStatusRequest.subjects:type_name -> proofline.v1.Target
-	143, // 112: proofline.v1.GetContainmentStatusResponse.statuses:type_name -> proofline.v1.ContainmentStatus
-	144, // 113: proofline.v1.ContainmentStatus.containments:type_name -> proofline.v1.CoveringContainment
-	200, // 114: proofline.v1.CoveringContainment.action:type_name -> proofline.v1.ContainmentAction
-	202, // 115: proofline.v1.WatchContainmentResponse.containment:type_name -> proofline.v1.Containment
-	149, // 116: proofline.v1.ListOutletsResponse.outlets:type_name -> proofline.v1.OutletStatus
-	203, // 117: proofline.v1.OutletStatus.outlet:type_name -> proofline.v1.Outlet
-	204, // 118: proofline.v1.OutletStatus.state:type_name -> proofline.v1.OutletState
-	205, // 119: proofline.v1.OutletStatus.last:type_name -> proofline.v1.OutletDelivery
-	150, // 120: proofline.v1.OutletStatus.nodes:type_name -> proofline.v1.OutletReadiness
-	153, // 121: proofline.v1.ListDeliveriesResponse.deliveries:type_name -> proofline.v1.RecordedDelivery
-	154, // 122: proofline.v1.ListDeliveriesResponse.pending:type_name -> proofline.v1.PendingDelivery
-	205, // 123: proofline.v1.RecordedDelivery.delivery:type_name -> proofline.v1.OutletDelivery
-	206, // 124: proofline.v1.PendingDelivery.signal:type_name -> proofline.v1.Signal
-	140, // 125: proofline.v1.AfterContainmentResponse.containment:type_name -> proofline.v1.ContainmentSummary
-	157, // 126: proofline.v1.AfterContainmentResponse.entries:type_name -> proofline.v1.AfterEntry
-	158, // 127: proofline.v1.AfterEntry.carried_out:type_name -> proofline.v1.DeniedAction
-	158, // 128: proofline.v1.AfterEntry.ended:type_name -> proofline.v1.DeniedAction
-	190, // 129: proofline.v1.GetCallRequest.vantage:type_name -> proofline.v1.Vantage
-	180, // 130: proofline.v1.GetCallRequest.intent:type_name -> proofline.v1.ActionIntent
-	161, // 131: proofline.v1.GetCallResponse.calls:type_name -> proofline.v1.LoggedCall
-	4,   // 132: proofline.v1.LoggedCall.state:type_name -> proofline.v1.CallState
-	20,  // 133: proofline.v1.Ingest.OpenLane:input_type -> proofline.v1.OpenLaneRequest
-	23,  // 134: proofline.v1.Ingest.Append:input_type -> proofline.v1.AppendRequest
-	26,  // 135: proofline.v1.Ingest.Propose:input_type -> proofline.v1.ProposeRequest
-	33,  // 136: proofline.v1.Ingest.AwaitApprovals:input_type -> proofline.v1.AwaitApprovalsRequest
-	23,  // 137: proofline.v1.Ingest.AppendStream:input_type -> proofline.v1.AppendRequest
-	67,  // 138: proofline.v1.Ingest.GetCollectorHead:input_type -> proofline.v1.GetCollectorHeadRequest
-	72,  // 139: proofline.v1.Ingest.GetSessionBinding:input_type -> proofline.v1.GetSessionBindingRequest
-	74,  // 140: proofline.v1.Ingest.ListErasures:input_type -> proofline.v1.ListErasuresRequest
-	69,  // 141: proofline.v1.Ingest.FindEvents:input_type -> proofline.v1.FindEventsRequest
-	28,  // 142: proofline.v1.Ingest.CheckToken:input_type -> proofline.v1.CheckTokenRequest
-	159, // 143: proofline.v1.Ingest.GetCall:input_type -> proofline.v1.GetCallRequest
-	77,  // 144: proofline.v1.Audit.GetCheckpoint:input_type -> proofline.v1.GetCheckpointRequest
-	80,  // 145: proofline.v1.Audit.WatchCheckpoints:input_type -> proofline.v1.WatchCheckpointsRequest
-	81,  // 146: proofline.v1.Audit.GetEntry:input_type -> proofline.v1.GetEntryRequest
-	83,  // 147: proofline.v1.Audit.ReadEntries:input_type -> proofline.v1.ReadEntriesRequest
-	85,  // 148: proofline.v1.Audit.ListSessions:input_type -> proofline.v1.ListSessionsRequest
-	88,  // 149: proofline.v1.Audit.ListSession:input_type -> proofline.v1.ListSessionRequest
-	90,  // 150: proofline.v1.Audit.GetInclusionProof:input_type -> proofline.v1.GetInclusionProofRequest
-	92,  // 151: proofline.v1.Audit.ProveOwnEntry:input_type -> proofline.v1.ProveOwnEntryRequest
-	94,  // 152: proofline.v1.Audit.GetReceipt:input_type -> proofline.v1.GetReceiptRequest
-	96,  // 153: proofline.v1.Audit.GetConsistencyProof:input_type -> proofline.v1.GetConsistencyProofRequest
-	98,  // 154: proofline.v1.Audit.GetSessionProof:input_type -> proofline.v1.GetSessionProofRequest
-	35,  // 155: proofline.v1.Audit.GetFacts:input_type -> proofline.v1.GetFactsRequest
-	101, // 156: proofline.v1.Audit.GetRegistrations:input_type -> proofline.v1.GetRegistrationsRequest
-	100, // 157: proofline.v1.Audit.TraceLineage:input_type -> proofline.v1.TraceLineageRequest
-	207, // 158: proofline.v1.Audit.ReadTenantRecord:input_type -> proofline.v1.ReadTenantRecordRequest
-	208, // 159: proofline.v1.Audit.ListAttestations:input_type -> proofline.v1.ListAttestationsRequest
-	5,   // 160: proofline.v1.Logs.ListLogs:input_type -> proofline.v1.ListLogsRequest
-	8,   // 161: proofline.v1.Logs.PrepareSuccessor:input_type -> proofline.v1.PrepareSuccessorRequest
-	11,  // 162: proofline.v1.Logs.AdmitReader:input_type -> proofline.v1.AdmitReaderRequest
-	13,  // 163: proofline.v1.Logs.ProveRows:input_type -> proofline.v1.ProveRowsRequest
-	15,  // 164: proofline.v1.Logs.BeginBackup:input_type -> proofline.v1.BeginBackupRequest
-	17,  // 165: proofline.v1.Logs.ReadSignatures:input_type -> proofline.v1.ReadSignaturesRequest
-	103, // 166: proofline.v1.Control.SubmitCommand:input_type -> proofline.v1.SubmitCommandRequest
-	105, // 167: proofline.v1.Control.ListAgents:input_type -> proofline.v1.ListAgentsRequest
-	108, // 168: proofline.v1.Control.ListCollectors:input_type -> proofline.v1.ListCollectorsRequest
-	116, // 169: proofline.v1.Control.ClusterStatus:input_type -> proofline.v1.ClusterStatusRequest
-	37,  // 170: proofline.v1.Control.GetRules:input_type -> proofline.v1.GetRulesRequest
-	41,  // 171: proofline.v1.Control.ListApprovals:input_type -> proofline.v1.ListApprovalsRequest
-	45,  // 172: proofline.v1.Control.ListUnresolved:input_type -> proofline.v1.ListUnresolvedRequest
-	61,  // 173: proofline.v1.Control.ListServers:input_type -> proofline.v1.ListServersRequest
-	64,  // 174: proofline.v1.Control.ListTools:input_type -> proofline.v1.ListToolsRequest
-	59,  // 175: proofline.v1.Control.ListPurposes:input_type -> proofline.v1.ListPurposesRequest
-	49,  // 176: proofline.v1.Control.ListIncidents:input_type -> proofline.v1.ListIncidentsRequest
-	56,  // 177: proofline.v1.Control.ListHolds:input_type -> proofline.v1.ListHoldsRequest
-	138, // 178: proofline.v1.Control.ListContainments:input_type -> proofline.v1.ListContainmentsRequest
-	141, // 179: proofline.v1.Control.GetContainmentStatus:input_type -> proofline.v1.GetContainmentStatusRequest
-	145, // 180: proofline.v1.Control.WatchContainment:input_type -> proofline.v1.WatchContainmentRequest
-	147, // 181: proofline.v1.Control.ListOutlets:input_type -> proofline.v1.ListOutletsRequest
-	151, // 182: proofline.v1.Control.ListDeliveries:input_type -> proofline.v1.ListDeliveriesRequest
-	155, // 183: proofline.v1.Control.AfterContainment:input_type -> proofline.v1.AfterContainmentRequest
-	111, // 184: proofline.v1.Control.ListOperators:input_type -> proofline.v1.ListOperatorsRequest
-	114, // 185: proofline.v1.Control.ListGrants:input_type -> proofline.v1.ListGrantsRequest
-	130, // 186: proofline.v1.Control.ChangeMembership:input_type -> proofline.v1.ChangeMembershipRequest
-	133, // 187: proofline.v1.Control.PutCertificates:input_type -> proofline.v1.PutCertificatesRequest
-	135, // 188: proofline.v1.Control.GetCertificates:input_type -> proofline.v1.GetCertificatesRequest
-	30,  // 189: proofline.v1.Control.ListTokenKeys:input_type -> proofline.v1.ListTokenKeysRequest
-	53,  // 190: proofline.v1.Control.ListPseudonymKeys:input_type -> proofline.v1.ListPseudonymKeysRequest
-	21,  // 191: proofline.v1.Ingest.OpenLane:output_type -> proofline.v1.OpenLaneResponse
-	24,  // 192: proofline.v1.Ingest.Append:output_type -> proofline.v1.AppendResponse
-	27,  // 193: proofline.v1.Ingest.Propose:output_type -> proofline.v1.ProposeResponse
-	34,  // 194: proofline.v1.Ingest.AwaitApprovals:output_type -> proofline.v1.AwaitApprovalsResponse
-	24,  // 195: proofline.v1.Ingest.AppendStream:output_type -> proofline.v1.AppendResponse
-	68,  // 196: proofline.v1.Ingest.GetCollectorHead:output_type -> proofline.v1.GetCollectorHeadResponse
-	73,  // 197: proofline.v1.Ingest.GetSessionBinding:output_type -> proofline.v1.GetSessionBindingResponse
-	75,  // 198: proofline.v1.Ingest.ListErasures:output_type -> proofline.v1.ListErasuresResponse
-	71,  // 199: proofline.v1.Ingest.FindEvents:output_type -> proofline.v1.FindEventsResponse
-	29,  // 200: proofline.v1.Ingest.CheckToken:output_type -> proofline.v1.CheckTokenResponse
-	160, // 201: proofline.v1.Ingest.GetCall:output_type -> proofline.v1.GetCallResponse
-	78,  // 202: proofline.v1.Audit.GetCheckpoint:output_type -> proofline.v1.GetCheckpointResponse
-	78,  // 203: proofline.v1.Audit.WatchCheckpoints:output_type -> proofline.v1.GetCheckpointResponse
-	82,  // 204: proofline.v1.Audit.GetEntry:output_type -> proofline.v1.GetEntryResponse
-	84,  // 205: proofline.v1.Audit.ReadEntries:output_type -> proofline.v1.ReadEntriesResponse
-	86,  // 206: proofline.v1.Audit.ListSessions:output_type -> proofline.v1.ListSessionsResponse
-	89,  // 207: proofline.v1.Audit.ListSession:output_type -> proofline.v1.ListSessionResponse
-	91,  // 208: proofline.v1.Audit.GetInclusionProof:output_type -> proofline.v1.GetInclusionProofResponse
-	93,  // 209: proofline.v1.Audit.ProveOwnEntry:output_type -> proofline.v1.ProveOwnEntryResponse
-	95,  // 210: proofline.v1.Audit.GetReceipt:output_type -> proofline.v1.GetReceiptResponse
-	97,  // 211: proofline.v1.Audit.GetConsistencyProof:output_type -> proofline.v1.GetConsistencyProofResponse
-	99,  // 212: proofline.v1.Audit.GetSessionProof:output_type -> proofline.v1.GetSessionProofResponse
-	36,  // 213: proofline.v1.Audit.GetFacts:output_type -> proofline.v1.GetFactsResponse
-	102, // 214: proofline.v1.Audit.GetRegistrations:output_type -> proofline.v1.GetRegistrationsResponse
-	209, // 215: proofline.v1.Audit.TraceLineage:output_type -> proofline.v1.LineagePage
-	210, // 216: proofline.v1.Audit.ReadTenantRecord:output_type -> proofline.v1.TenantRecordPage
-	211, // 217: proofline.v1.Audit.ListAttestations:output_type -> proofline.v1.ListAttestationsResponse
-	6,   // 218: proofline.v1.Logs.ListLogs:output_type -> proofline.v1.ListLogsResponse
-	9,   // 219: proofline.v1.Logs.PrepareSuccessor:output_type -> proofline.v1.PrepareSuccessorResponse
-	12,  // 220: proofline.v1.Logs.AdmitReader:output_type -> proofline.v1.AdmitReaderResponse
-	14,  // 221: proofline.v1.Logs.ProveRows:output_type -> proofline.v1.ProveRowsResponse
-	16,  // 222: proofline.v1.Logs.BeginBackup:output_type -> proofline.v1.BeginBackupResponse
-	18,  // 223: proofline.v1.Logs.ReadSignatures:output_type -> proofline.v1.SignaturesPage
-	104, // 224: proofline.v1.Control.SubmitCommand:output_type -> proofline.v1.SubmitCommandResponse
-	106, // 225: proofline.v1.Control.ListAgents:output_type -> proofline.v1.ListAgentsResponse
-	109, // 226: proofline.v1.Control.ListCollectors:output_type -> proofline.v1.ListCollectorsResponse
-	117, // 227: proofline.v1.Control.ClusterStatus:output_type -> proofline.v1.ClusterStatusResponse
-	38,  // 228: proofline.v1.Control.GetRules:output_type -> proofline.v1.GetRulesResponse
-	42,  // 229: proofline.v1.Control.ListApprovals:output_type -> proofline.v1.ListApprovalsResponse
-	46,  // 230: proofline.v1.Control.ListUnresolved:output_type -> proofline.v1.ListUnresolvedResponse
-	62,  // 231: proofline.v1.Control.ListServers:output_type -> proofline.v1.ListServersResponse
-	65,  // 232: proofline.v1.Control.ListTools:output_type -> proofline.v1.ListToolsResponse
-	60,  // 233: proofline.v1.Control.ListPurposes:output_type -> proofline.v1.ListPurposesResponse
-	50,  // 234: proofline.v1.Control.ListIncidents:output_type -> proofline.v1.ListIncidentsResponse
-	57,  // 235: proofline.v1.Control.ListHolds:output_type -> proofline.v1.ListHoldsResponse
-	139, // 236: proofline.v1.Control.ListContainments:output_type -> proofline.v1.ListContainmentsResponse
-	142, // 237: proofline.v1.Control.GetContainmentStatus:output_type -> proofline.v1.GetContainmentStatusResponse
-	146, // 238: proofline.v1.Control.WatchContainment:output_type -> proofline.v1.WatchContainmentResponse
-	148, // 239: proofline.v1.Control.ListOutlets:output_type -> proofline.v1.ListOutletsResponse
-	152, // 240: proofline.v1.Control.ListDeliveries:output_type -> proofline.v1.ListDeliveriesResponse
-	156, // 241: proofline.v1.Control.AfterContainment:output_type -> proofline.v1.AfterContainmentResponse
-	112, // 242: proofline.v1.Control.ListOperators:output_type -> proofline.v1.ListOperatorsResponse
-	115, // 243: proofline.v1.Control.ListGrants:output_type -> proofline.v1.ListGrantsResponse
-	132, // 244: proofline.v1.Control.ChangeMembership:output_type -> proofline.v1.ChangeMembershipResponse
-	134, // 245: proofline.v1.Control.PutCertificates:output_type -> proofline.v1.PutCertificatesResponse
-	136, // 246: proofline.v1.Control.GetCertificates:output_type -> proofline.v1.GetCertificatesResponse
-	31,  // 247: proofline.v1.Control.ListTokenKeys:output_type -> proofline.v1.ListTokenKeysResponse
-	54,  // 248: proofline.v1.Control.ListPseudonymKeys:output_type -> proofline.v1.PseudonymKeyList
-	191, // [191:249] is the sub-list for method output_type
-	133, // [133:191] is the sub-list for method input_type
-	133, // [133:133] is the sub-list for extension type_name
-	133, // [133:133] is the sub-list for extension extendee
-	0,   // [0:133] is the sub-list for field type_name
+	183, // 42: proofline.v1.Approval.approvers:type_name -> proofline.v1.Approver
+	184, // 43: proofline.v1.Approval.still_needed:type_name -> proofline.v1.ApproverQuorum
+	48,  // 44: proofline.v1.ListUnresolvedResponse.intents:type_name -> proofline.v1.UnresolvedIntent
+	47,  // 45: proofline.v1.ListUnresolvedResponse.tokens:type_name -> proofline.v1.LiveToken
+	51,  // 46: proofline.v1.ListIncidentsResponse.incidents:type_name -> proofline.v1.IncidentSummary
+	185, // 47: proofline.v1.IncidentSummary.severity:type_name -> proofline.v1.Severity
+	52,  // 48: proofline.v1.IncidentSummary.steps:type_name -> proofline.v1.IncidentStep
+	186, // 49: proofline.v1.IncidentSummary.cause:type_name -> proofline.v1.IncidentCause
+	187, // 50: proofline.v1.IncidentSummary.next:type_name -> proofline.v1.IncidentStage
+	187, // 51: proofline.v1.IncidentStep.stage:type_name -> proofline.v1.IncidentStage
+	55,  // 52: proofline.v1.PseudonymKeyList.keys:type_name -> proofline.v1.ListedKey
+	58,  // 53: proofline.v1.ListHoldsResponse.holds:type_name -> proofline.v1.HoldSummary
+	188, // 54: proofline.v1.HoldSummary.target:type_name -> proofline.v1.Target
+	189, // 55: proofline.v1.ListPurposesResponse.purposes:type_name -> proofline.v1.DeclarePurpose
+	63,  // 56: proofline.v1.ListServersResponse.servers:type_name -> proofline.v1.ServerSummary
+	190, // 57: proofline.v1.ServerSummary.registration:type_name -> proofline.v1.RegisterServer
+	66,  // 58: proofline.v1.ListToolsResponse.tools:type_name -> proofline.v1.ToolSummary
+	22,  // 59: proofline.v1.GetCollectorHeadResponse.last:type_name -> proofline.v1.LaneHead
+	191, // 60: proofline.v1.GetCollectorHeadResponse.registration:type_name -> proofline.v1.RegisterCollector
+	54,  // 61: proofline.v1.GetCollectorHeadResponse.pseudonym_keys:type_name -> proofline.v1.PseudonymKeyList
+	70,  // 62: proofline.v1.FindEventsRequest.events:type_name -> proofline.v1.EventName
+	192, // 63: proofline.v1.GetSessionBindingRequest.vantage:type_name -> proofline.v1.Vantage
+	179, // 64: proofline.v1.GetSessionBindingResponse.initiator:type_name -> proofline.v1.Principal
+	76,  // 65: proofline.v1.ListErasuresResponse.erasures:type_name -> proofline.v1.ErasureSummary
+	79,  // 66: proofline.v1.GetCheckpointResponse.former:type_name -> proofline.v1.FormerCheckpoint
+	87,  // 67: proofline.v1.ListSessionsResponse.sessions:type_name -> proofline.v1.SessionSummary
+	179, // 68: proofline.v1.SessionSummary.initiator:type_name -> proofline.v1.Principal
+	87,  // 69: proofline.v1.ListSessionResponse.session:type_name -> proofline.v1.SessionSummary
+	193, // 70: proofline.v1.ListSessionResponse.members:type_name -> proofline.v1.SessionMember
+	168, // 71: proofline.v1.ListSessionResponse.statements:type_name -> proofline.v1.BatchStatement
+	164, // 72: proofline.v1.ListSessionResponse.last:type_name -> proofline.v1.ProvenEntry
+	164, // 73: proofline.v1.ProveOwnEntryResponse.entry:type_name -> proofline.v1.ProvenEntry
+	194, // 74: proofline.v1.GetSessionProofResponse.proof:type_name -> proofline.v1.SessionProof
+	195, // 75: proofline.v1.TraceLineageRequest.question:type_name -> proofline.v1.LineageQuestion
+	165, // 76: proofline.v1.TraceLineageRequest.kind:type_name -> proofline.v1.AccessKind
+	164, // 77: proofline.v1.GetRegistrationsResponse.registrations:type_name -> proofline.v1.ProvenEntry
+	196, // 78: proofline.v1.SubmitCommandRequest.command:type_name -> proofline.v1.SignedCommand
+	197, // 79: proofline.v1.ListAgentsRequest.state:type_name -> proofline.v1.AgentState
+	107, // 80: proofline.v1.ListAgentsResponse.agents:type_name -> proofline.v1.AgentSummary
+	197, // 81: proofline.v1.AgentSummary.state:type_name -> proofline.v1.AgentState
+	198, // 82: proofline.v1.AgentSummary.deployment:type_name -> proofline.v1.Deployment
+	110, // 83: proofline.v1.ListCollectorsResponse.collectors:type_name -> proofline.v1.CollectorSummary
+	191, // 84: proofline.v1.CollectorSummary.registration:type_name -> proofline.v1.RegisterCollector
+	113, // 85: proofline.v1.ListOperatorsResponse.operators:type_name -> proofline.v1.OperatorSummary
+	199, // 86: proofline.v1.OperatorSummary.operator:type_name -> proofline.v1.OperatorKey
+	200, // 87: proofline.v1.OperatorSummary.passkeys:type_name -> proofline.v1.RegisterPasskey
+	166, // 88: proofline.v1.ListGrantsResponse.grants:type_name -> proofline.v1.RoleGrant
+	122, // 89: proofline.v1.ClusterStatusResponse.nodes:type_name -> proofline.v1.NodeStatus
+	119, // 90: proofline.v1.ClusterStatusResponse.redundancy:type_name -> proofline.v1.Redundancy
+	118, // 91: proofline.v1.ClusterStatusResponse.clients:type_name -> proofline.v1.ClientStatus
+	201, // 92: proofline.v1.ClientStatus.roles:type_name -> proofline.v1.Role
+	120, // 93: proofline.v1.Redundancy.ended_logs:type_name -> proofline.v1.EndedLogCopies
+	1,   // 94: proofline.v1.Redundancy.last_backup_content:type_name -> proofline.v1.BackupContent
+	3,   // 95: proofline.v1.NodeStatus.role:type_name -> proofline.v1.NodeRole
+	128, // 96: proofline.v1.NodeStatus.payloads:type_name -> proofline.v1.PayloadProgress
+	127, // 97: proofline.v1.NodeStatus.unreached:type_name -> proofline.v1.Unreached
+	126, // 98: proofline.v1.NodeStatus.ending:type_name -> proofline.v1.EndingCertificate
+	125, // 99: proofline.v1.NodeStatus.diverged:type_name -> proofline.v1.Divergence
+	124, // 100: proofline.v1.NodeStatus.problems:type_name -> proofline.v1.HealthProblem
+	123, // 101: proofline.v1.NodeStatus.backups:type_name -> proofline.v1.BackupRecord
+	1,   // 102: proofline.v1.NodeStatus.last_backup_content:type_name -> proofline.v1.BackupContent
+	2,   // 103: proofline.v1.HealthProblem.effect:type_name -> proofline.v1.HealthEffect
+	129, // 104: proofline.v1.PayloadProgress.reached:type_name -> proofline.v1.PayloadReached
+	131, // 105: proofline.v1.ChangeMembershipRequest.add:type_name -> proofline.v1.Member
+	137, // 106: proofline.v1.GetCertificatesResponse.certificates:type_name -> proofline.v1.Certificate
+	140, // 107: proofline.v1.ListContainmentsResponse.containments:type_name -> proofline.v1.ContainmentSummary
+	202, // 108: proofline.v1.ContainmentSummary.action:type_name -> proofline.v1.ContainmentAction
+	188, // 109: proofline.v1.ContainmentSummary.targets:type_name -> proofline.v1.Target
+	203, // 110: proofline.v1.ContainmentSummary.in_use:type_name -> proofline.v1.IdentityInUse
+	44,  // 111: proofline.v1.ContainmentSummary.order:type_name -> proofline.v1.OperatorDecision
+	44,  // 112: proofline.v1.ContainmentSummary.release:type_name -> proofline.v1.OperatorDecision
+	188, // 113: proofline.v1.GetContainmentStatusRequest.subjects:type_name -> proofline.v1.Target
+	143, // 114: proofline.v1.GetContainmentStatusResponse.statuses:type_name -> proofline.v1.ContainmentStatus
+	144, // 115: proofline.v1.ContainmentStatus.containments:type_name -> proofline.v1.CoveringContainment
+	202, // 116: proofline.v1.CoveringContainment.action:type_name -> proofline.v1.ContainmentAction
+	204, // 117: proofline.v1.WatchContainmentResponse.containment:type_name -> proofline.v1.Containment
+	149, // 118: proofline.v1.ListOutletsResponse.outlets:type_name -> proofline.v1.OutletStatus
+	205, // 119: proofline.v1.OutletStatus.outlet:type_name -> proofline.v1.Outlet
+	206, // 120: proofline.v1.OutletStatus.state:type_name -> proofline.v1.OutletState
+	207, // 121: proofline.v1.OutletStatus.last:type_name -> proofline.v1.OutletDelivery
+	150, // 122: proofline.v1.OutletStatus.nodes:type_name -> proofline.v1.OutletReadiness
+	153, // 123: proofline.v1.ListDeliveriesResponse.deliveries:type_name -> proofline.v1.RecordedDelivery
+	154, // 124: proofline.v1.ListDeliveriesResponse.pending:type_name -> proofline.v1.PendingDelivery
+	207, // 125: proofline.v1.RecordedDelivery.delivery:type_name -> proofline.v1.OutletDelivery
+	208, // 126: proofline.v1.PendingDelivery.signal:type_name -> proofline.v1.Signal
+	140, // 127: proofline.v1.AfterContainmentResponse.containment:type_name -> proofline.v1.ContainmentSummary
+	157, // 128: proofline.v1.AfterContainmentResponse.entries:type_name -> proofline.v1.AfterEntry
+	158, // 129: proofline.v1.AfterEntry.carried_out:type_name -> proofline.v1.DeniedAction
+	158, // 130: proofline.v1.AfterEntry.ended:type_name -> proofline.v1.DeniedAction
+	192, // 131: proofline.v1.GetCallRequest.vantage:type_name -> proofline.v1.Vantage
+	180, // 132: proofline.v1.GetCallRequest.intent:type_name -> proofline.v1.ActionIntent
+	161, // 133: proofline.v1.GetCallResponse.calls:type_name -> proofline.v1.LoggedCall
+	4,   // 134: proofline.v1.LoggedCall.state:type_name -> proofline.v1.CallState
+	20,  // 135: proofline.v1.Ingest.OpenLane:input_type -> proofline.v1.OpenLaneRequest
+	23,  // 136: proofline.v1.Ingest.Append:input_type -> proofline.v1.AppendRequest
+	26,  // 137: proofline.v1.Ingest.Propose:input_type -> proofline.v1.ProposeRequest
+	33,  // 138: proofline.v1.Ingest.AwaitApprovals:input_type -> proofline.v1.AwaitApprovalsRequest
+	23,  // 139: proofline.v1.Ingest.AppendStream:input_type -> proofline.v1.AppendRequest
+	67,  // 140: proofline.v1.Ingest.GetCollectorHead:input_type -> proofline.v1.GetCollectorHeadRequest
+	72,  // 141: proofline.v1.Ingest.GetSessionBinding:input_type -> proofline.v1.GetSessionBindingRequest
+	74,  // 142: proofline.v1.Ingest.ListErasures:input_type -> proofline.v1.ListErasuresRequest
+	69,  // 143: proofline.v1.Ingest.FindEvents:input_type -> proofline.v1.FindEventsRequest
+	28,  // 144: proofline.v1.Ingest.CheckToken:input_type -> proofline.v1.CheckTokenRequest
+	159, // 145: proofline.v1.Ingest.GetCall:input_type -> proofline.v1.GetCallRequest
+	77,  // 146: proofline.v1.Audit.GetCheckpoint:input_type -> proofline.v1.GetCheckpointRequest
+	80,  // 147: proofline.v1.Audit.WatchCheckpoints:input_type -> proofline.v1.WatchCheckpointsRequest
+	81,  // 148: proofline.v1.Audit.GetEntry:input_type -> proofline.v1.GetEntryRequest
+	83,  // 149: proofline.v1.Audit.ReadEntries:input_type -> proofline.v1.ReadEntriesRequest
+	85,  // 150: proofline.v1.Audit.ListSessions:input_type -> proofline.v1.ListSessionsRequest
+	88,  // 151: proofline.v1.Audit.ListSession:input_type -> proofline.v1.ListSessionRequest
+	90,  // 152: proofline.v1.Audit.GetInclusionProof:input_type -> proofline.v1.GetInclusionProofRequest
+	92,  // 153: proofline.v1.Audit.ProveOwnEntry:input_type -> proofline.v1.ProveOwnEntryRequest
+	94,  // 154: proofline.v1.Audit.GetReceipt:input_type -> proofline.v1.GetReceiptRequest
+	96,  // 155: proofline.v1.Audit.GetConsistencyProof:input_type -> proofline.v1.GetConsistencyProofRequest
+	98,  // 156: proofline.v1.Audit.GetSessionProof:input_type -> proofline.v1.GetSessionProofRequest
+	35,  // 157: proofline.v1.Audit.GetFacts:input_type -> proofline.v1.GetFactsRequest
+	101, // 158: proofline.v1.Audit.GetRegistrations:input_type -> proofline.v1.GetRegistrationsRequest
+	100, // 159: proofline.v1.Audit.TraceLineage:input_type -> proofline.v1.TraceLineageRequest
+	209, // 160: proofline.v1.Audit.ReadTenantRecord:input_type -> proofline.v1.ReadTenantRecordRequest
+	210, // 161: proofline.v1.Audit.ListAttestations:input_type -> proofline.v1.ListAttestationsRequest
+	5,   // 162: proofline.v1.Logs.ListLogs:input_type -> proofline.v1.ListLogsRequest
+	8,   // 163: proofline.v1.Logs.PrepareSuccessor:input_type -> proofline.v1.PrepareSuccessorRequest
+	11,  // 164: proofline.v1.Logs.AdmitReader:input_type -> proofline.v1.AdmitReaderRequest
+	13,  // 165: proofline.v1.Logs.ProveRows:input_type -> proofline.v1.ProveRowsRequest
+	15,  // 166: proofline.v1.Logs.BeginBackup:input_type -> proofline.v1.BeginBackupRequest
+	17,  // 167: proofline.v1.Logs.ReadSignatures:input_type -> proofline.v1.ReadSignaturesRequest
+	103, // 168: proofline.v1.Control.SubmitCommand:input_type -> proofline.v1.SubmitCommandRequest
+	105, // 169: proofline.v1.Control.ListAgents:input_type -> proofline.v1.ListAgentsRequest
+	108, // 170: proofline.v1.Control.ListCollectors:input_type -> proofline.v1.ListCollectorsRequest
+	116, // 171: proofline.v1.Control.ClusterStatus:input_type -> proofline.v1.ClusterStatusRequest
+	37,  // 172: proofline.v1.Control.GetRules:input_type -> proofline.v1.GetRulesRequest
+	41,  // 173: proofline.v1.Control.ListApprovals:input_type -> proofline.v1.ListApprovalsRequest
+	45,  // 174: proofline.v1.Control.ListUnresolved:input_type -> proofline.v1.ListUnresolvedRequest
+	61,  // 175: proofline.v1.Control.ListServers:input_type -> proofline.v1.ListServersRequest
+	64,  // 176: proofline.v1.Control.ListTools:input_type -> proofline.v1.ListToolsRequest
+	59,  // 177: proofline.v1.Control.ListPurposes:input_type -> proofline.v1.ListPurposesRequest
+	49,  // 178: proofline.v1.Control.ListIncidents:input_type -> proofline.v1.ListIncidentsRequest
+	56,  // 179: proofline.v1.Control.ListHolds:input_type -> proofline.v1.ListHoldsRequest
+	138, // 180: proofline.v1.Control.ListContainments:input_type -> proofline.v1.ListContainmentsRequest
+	141, // 181: proofline.v1.Control.GetContainmentStatus:input_type -> proofline.v1.GetContainmentStatusRequest
+	145, // 182: proofline.v1.Control.WatchContainment:input_type -> proofline.v1.WatchContainmentRequest
+	147, // 183: proofline.v1.Control.ListOutlets:input_type -> proofline.v1.ListOutletsRequest
+	151, // 184: proofline.v1.Control.ListDeliveries:input_type -> proofline.v1.ListDeliveriesRequest
+	155, // 185: proofline.v1.Control.AfterContainment:input_type -> proofline.v1.AfterContainmentRequest
+	111, // 186: proofline.v1.Control.ListOperators:input_type -> proofline.v1.ListOperatorsRequest
+	114, // 187: proofline.v1.Control.ListGrants:input_type -> proofline.v1.ListGrantsRequest
+	130, // 188: proofline.v1.Control.ChangeMembership:input_type -> proofline.v1.ChangeMembershipRequest
+	133, // 189: proofline.v1.Control.PutCertificates:input_type -> proofline.v1.PutCertificatesRequest
+	135, // 190: proofline.v1.Control.GetCertificates:input_type -> proofline.v1.GetCertificatesRequest
+	30,  // 191: proofline.v1.Control.ListTokenKeys:input_type -> proofline.v1.ListTokenKeysRequest
+	53,  // 192: proofline.v1.Control.ListPseudonymKeys:input_type -> proofline.v1.ListPseudonymKeysRequest
+	21,  // 193: proofline.v1.Ingest.OpenLane:output_type -> proofline.v1.OpenLaneResponse
+	24,  // 194: proofline.v1.Ingest.Append:output_type -> proofline.v1.AppendResponse
+	27,  // 195: proofline.v1.Ingest.Propose:output_type -> proofline.v1.ProposeResponse
+	34,  // 196: proofline.v1.Ingest.AwaitApprovals:output_type -> proofline.v1.AwaitApprovalsResponse
+	24,  // 197: proofline.v1.Ingest.AppendStream:output_type -> proofline.v1.AppendResponse
+	68,  // 198: proofline.v1.Ingest.GetCollectorHead:output_type -> proofline.v1.GetCollectorHeadResponse
+	73,  // 199: proofline.v1.Ingest.GetSessionBinding:output_type -> proofline.v1.GetSessionBindingResponse
+	75,  // 200: proofline.v1.Ingest.ListErasures:output_type -> proofline.v1.ListErasuresResponse
+	71,  // 201: proofline.v1.Ingest.FindEvents:output_type -> proofline.v1.FindEventsResponse
+	29,  // 202: proofline.v1.Ingest.CheckToken:output_type -> proofline.v1.CheckTokenResponse
+	160, // 203: proofline.v1.Ingest.GetCall:output_type -> proofline.v1.GetCallResponse
+	78,  // 204: proofline.v1.Audit.GetCheckpoint:output_type -> proofline.v1.GetCheckpointResponse
+	78,  // 205: proofline.v1.Audit.WatchCheckpoints:output_type -> proofline.v1.GetCheckpointResponse
+	82,  // 206: proofline.v1.Audit.GetEntry:output_type -> proofline.v1.GetEntryResponse
+	84,  // 207: proofline.v1.Audit.ReadEntries:output_type -> proofline.v1.ReadEntriesResponse
+	86,  // 208: proofline.v1.Audit.ListSessions:output_type -> proofline.v1.ListSessionsResponse
+	89,  // 209: proofline.v1.Audit.ListSession:output_type -> proofline.v1.ListSessionResponse
+	91,  // 210: proofline.v1.Audit.GetInclusionProof:output_type -> proofline.v1.GetInclusionProofResponse
+	93,  // 211: proofline.v1.Audit.ProveOwnEntry:output_type -> proofline.v1.ProveOwnEntryResponse
+	95,  // 212: proofline.v1.Audit.GetReceipt:output_type -> proofline.v1.GetReceiptResponse
+	97,  // 213: proofline.v1.Audit.GetConsistencyProof:output_type -> proofline.v1.GetConsistencyProofResponse
+	99,  // 214: proofline.v1.Audit.GetSessionProof:output_type -> proofline.v1.GetSessionProofResponse
+	36,  // 215: proofline.v1.Audit.GetFacts:output_type -> proofline.v1.GetFactsResponse
+	102, // 216: proofline.v1.Audit.GetRegistrations:output_type -> proofline.v1.GetRegistrationsResponse
+	211, // 217: proofline.v1.Audit.TraceLineage:output_type -> proofline.v1.LineagePage
+	212, // 218: proofline.v1.Audit.ReadTenantRecord:output_type -> proofline.v1.TenantRecordPage
+	213, // 219: proofline.v1.Audit.ListAttestations:output_type -> proofline.v1.ListAttestationsResponse
+	6,   // 220: proofline.v1.Logs.ListLogs:output_type -> proofline.v1.ListLogsResponse
+	9,   // 221: proofline.v1.Logs.PrepareSuccessor:output_type -> proofline.v1.PrepareSuccessorResponse
+	12,  // 222: proofline.v1.Logs.AdmitReader:output_type -> proofline.v1.AdmitReaderResponse
+	14,  // 223: proofline.v1.Logs.ProveRows:output_type -> proofline.v1.ProveRowsResponse
+	16,  // 224: proofline.v1.Logs.BeginBackup:output_type -> proofline.v1.BeginBackupResponse
+	18,  // 225: proofline.v1.Logs.ReadSignatures:output_type -> proofline.v1.SignaturesPage
+	104, // 226: proofline.v1.Control.SubmitCommand:output_type -> proofline.v1.SubmitCommandResponse
+	106, // 227: proofline.v1.Control.ListAgents:output_type -> proofline.v1.ListAgentsResponse
+	109, // 228: proofline.v1.Control.ListCollectors:output_type -> proofline.v1.ListCollectorsResponse
+	117, // 229: proofline.v1.Control.ClusterStatus:output_type -> proofline.v1.ClusterStatusResponse
+	38,  // 230: proofline.v1.Control.GetRules:output_type -> proofline.v1.GetRulesResponse
+	42,  // 231: proofline.v1.Control.ListApprovals:output_type -> proofline.v1.ListApprovalsResponse
+	46,  // 232: proofline.v1.Control.ListUnresolved:output_type -> proofline.v1.ListUnresolvedResponse
+	62,  // 233: proofline.v1.Control.ListServers:output_type -> proofline.v1.ListServersResponse
+	65,  // 234: proofline.v1.Control.ListTools:output_type -> proofline.v1.ListToolsResponse
+	60,  // 235: proofline.v1.Control.ListPurposes:output_type -> proofline.v1.ListPurposesResponse
+	50,  // 236: proofline.v1.Control.ListIncidents:output_type -> proofline.v1.ListIncidentsResponse
+	57,  // 237: proofline.v1.Control.ListHolds:output_type -> proofline.v1.ListHoldsResponse
+	139, // 238: proofline.v1.Control.ListContainments:output_type -> proofline.v1.ListContainmentsResponse
+	142, // 239: proofline.v1.Control.GetContainmentStatus:output_type -> proofline.v1.GetContainmentStatusResponse
+	146, // 240: proofline.v1.Control.WatchContainment:output_type -> proofline.v1.WatchContainmentResponse
+	148, // 241: proofline.v1.Control.ListOutlets:output_type -> proofline.v1.ListOutletsResponse
+	152, // 242: proofline.v1.Control.ListDeliveries:output_type -> proofline.v1.ListDeliveriesResponse
+	156, // 243: proofline.v1.Control.AfterContainment:output_type -> proofline.v1.AfterContainmentResponse
+	112, // 244: proofline.v1.Control.ListOperators:output_type -> proofline.v1.ListOperatorsResponse
+	115, // 245: proofline.v1.Control.ListGrants:output_type -> proofline.v1.ListGrantsResponse
+	132, // 246: proofline.v1.Control.ChangeMembership:output_type -> proofline.v1.ChangeMembershipResponse
+	134, // 247: proofline.v1.Control.PutCertificates:output_type -> proofline.v1.PutCertificatesResponse
+	136, // 248: proofline.v1.Control.GetCertificates:output_type -> proofline.v1.GetCertificatesResponse
+	31,  // 249: proofline.v1.Control.ListTokenKeys:output_type -> proofline.v1.ListTokenKeysResponse
+	54,  // 250: proofline.v1.Control.ListPseudonymKeys:output_type -> proofline.v1.PseudonymKeyList
+	193, // [193:251] is the sub-list for method output_type
+	135, // [135:193] is the sub-list for method input_type
+	135, // [135:135] is the sub-list for extension type_name
+	135, // [135:135] is the sub-list for extension extendee
+	0,   // [0:135] is the sub-list for field type_name
 }
 
 func init() { file_proofline_v1_api_proto_init() }
@@ -12223,6 +12245,7 @@ func file_proofline_v1_api_proto_init() {
 	if File_proofline_v1_api_proto != nil {
 		return
 	}
+	file_proofline_v1_approver_proto_init()
 	file_proofline_v1_completeness_proto_init()
 	file_proofline_v1_containment_proto_init()
 	file_proofline_v1_event_proto_init()

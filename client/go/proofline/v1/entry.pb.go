@@ -3043,6 +3043,7 @@ type OperatorKey struct {
 	PublicKey     []byte                 `protobuf:"bytes,2,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
 	Roles         []OperatorRole         `protobuf:"varint,3,rep,packed,name=roles,proto3,enum=proofline.v1.OperatorRole" json:"roles,omitempty"`
 	Subject       string                 `protobuf:"bytes,4,opt,name=subject,proto3" json:"subject,omitempty"` // the person's subject as a principal; used to prevent self-approval
+	Groups        []string               `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`   // it approves the calls whose rules name one of these, even without a role. From apply version 7
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3103,6 +3104,13 @@ func (x *OperatorKey) GetSubject() string {
 		return x.Subject
 	}
 	return ""
+}
+
+func (x *OperatorKey) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
 }
 
 type NodeKey struct {
@@ -6271,6 +6279,8 @@ type ResolveApproval struct {
 	Reason           string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	Confirmation     bool                   `protobuf:"varint,8,opt,name=confirmation,proto3" json:"confirmation,omitempty"`                                      // the person that the call is made for allows it, with a passkey. It is no approval. From apply version 4
 	ScopeUntilUnixNs uint64                 `protobuf:"fixed64,9,opt,name=scope_until_unix_ns,json=scopeUntilUnixNs,proto3" json:"scope_until_unix_ns,omitempty"` // until then it also covers that person's later calls with the same agent, tool, outline and resources; at most 30 days ahead. From apply version 4
+	Approvers        []*Approver            `protobuf:"bytes,10,rep,name=approvers,proto3" json:"approvers,omitempty"`                                            // with ALLOW, if a rule names a group: each signer, once for each group that they approve for. From apply version 7
+	Partial          bool                   `protobuf:"varint,11,opt,name=partial,proto3" json:"partial,omitempty"`                                               // the call needs further approvers, and stays held. From apply version 7
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -6366,6 +6376,20 @@ func (x *ResolveApproval) GetScopeUntilUnixNs() uint64 {
 		return x.ScopeUntilUnixNs
 	}
 	return 0
+}
+
+func (x *ResolveApproval) GetApprovers() []*Approver {
+	if x != nil {
+		return x.Approvers
+	}
+	return nil
+}
+
+func (x *ResolveApproval) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
 }
 
 // Withdraws an unused approval. The agent must request a new one.
@@ -7388,7 +7412,7 @@ var File_proofline_v1_entry_proto protoreflect.FileDescriptor
 
 const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\n" +
-	"\x18proofline/v1/entry.proto\x12\fproofline.v1\x1a\x1eproofline/v1/containment.proto\x1a\x18proofline/v1/event.proto\x1a\x19proofline/v1/outlet.proto\x1a\x1aproofline/v1/passkey.proto\x1a\x1aproofline/v1/payload.proto\x1a\x1bproofline/v1/severity.proto\">\n" +
+	"\x18proofline/v1/entry.proto\x12\fproofline.v1\x1a\x1bproofline/v1/approver.proto\x1a\x1eproofline/v1/containment.proto\x1a\x18proofline/v1/event.proto\x1a\x19proofline/v1/outlet.proto\x1a\x1aproofline/v1/passkey.proto\x1a\x1aproofline/v1/payload.proto\x1a\x1bproofline/v1/severity.proto\">\n" +
 	"\x05Entry\x12\x12\n" +
 	"\x04core\x18\x01 \x01(\fR\x04core\x12!\n" +
 	"\fsession_root\x18\x02 \x01(\fR\vsessionRoot\"\x8a\n" +
@@ -7586,14 +7610,15 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\toperators\x18\x04 \x03(\v2\x19.proofline.v1.OperatorKeyR\toperators\x12+\n" +
 	"\x05nodes\x18\x05 \x03(\v2\x15.proofline.v1.NodeKeyR\x05nodes\x12/\n" +
 	"\x06grants\x18\x06 \x03(\v2\x17.proofline.v1.RoleGrantR\x06grants\x12;\n" +
-	"\vpredecessor\x18\a \x01(\v2\x19.proofline.v1.PredecessorR\vpredecessor\"\x99\x01\n" +
+	"\vpredecessor\x18\a \x01(\v2\x19.proofline.v1.PredecessorR\vpredecessor\"\xb1\x01\n" +
 	"\vOperatorKey\x12\x1f\n" +
 	"\voperator_id\x18\x01 \x01(\tR\n" +
 	"operatorId\x12\x1d\n" +
 	"\n" +
 	"public_key\x18\x02 \x01(\fR\tpublicKey\x120\n" +
 	"\x05roles\x18\x03 \x03(\x0e2\x1a.proofline.v1.OperatorRoleR\x05roles\x12\x18\n" +
-	"\asubject\x18\x04 \x01(\tR\asubject\"U\n" +
+	"\asubject\x18\x04 \x01(\tR\asubject\x12\x16\n" +
+	"\x06groups\x18\x05 \x03(\tR\x06groups\"U\n" +
 	"\aNodeKey\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -7850,7 +7875,7 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\aregions\x18\x06 \x03(\tR\aregions\x12&\n" +
 	"\x0fexpires_unix_ns\x18\a \x01(\x06R\rexpiresUnixNs\x12 \n" +
 	"\vdescription\x18\b \x01(\tR\vdescription\x12(\n" +
-	"\x10amount_max_minor\x18\t \x01(\x04R\x0eamountMaxMinor\"\xd9\x02\n" +
+	"\x10amount_max_minor\x18\t \x01(\x04R\x0eamountMaxMinor\"\xa9\x03\n" +
 	"\x0fResolveApproval\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x1d\n" +
 	"\n" +
@@ -7861,7 +7886,10 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\x0fexpires_unix_ns\x18\x06 \x01(\x06R\rexpiresUnixNs\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\"\n" +
 	"\fconfirmation\x18\b \x01(\bR\fconfirmation\x12-\n" +
-	"\x13scope_until_unix_ns\x18\t \x01(\x06R\x10scopeUntilUnixNs\"\xae\x01\n" +
+	"\x13scope_until_unix_ns\x18\t \x01(\x06R\x10scopeUntilUnixNs\x124\n" +
+	"\tapprovers\x18\n" +
+	" \x03(\v2\x16.proofline.v1.ApproverR\tapprovers\x12\x18\n" +
+	"\apartial\x18\v \x01(\bR\apartial\"\xae\x01\n" +
 	"\x10WithdrawApproval\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x1d\n" +
 	"\n" +
@@ -8065,7 +8093,7 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"$INCIDENT_CAUSE_MIS_SCOPED_DEPLOYMENT\x10\x03\x12\x1d\n" +
 	"\x19INCIDENT_CAUSE_COMPROMISE\x10\x04B6\n" +
 	"\fproofline.v1B\n" +
-	"EntryProtoP\x01Z\x18proofline/v1;prooflinev1P\x05b\x06proto3"
+	"EntryProtoP\x01Z\x18proofline/v1;prooflinev1P\x06b\x06proto3"
 
 var (
 	file_proofline_v1_entry_proto_rawDescOnce sync.Once
@@ -8192,7 +8220,8 @@ var file_proofline_v1_entry_proto_goTypes = []any{
 	(Vantage)(0),                // 107: proofline.v1.Vantage
 	(*Deployment)(nil),          // 108: proofline.v1.Deployment
 	(Classification)(0),         // 109: proofline.v1.Classification
-	(*Target)(nil),              // 110: proofline.v1.Target
+	(*Approver)(nil),            // 110: proofline.v1.Approver
+	(*Target)(nil),              // 111: proofline.v1.Target
 }
 var file_proofline_v1_entry_proto_depIdxs = []int32{
 	30,  // 0: proofline.v1.EntryCore.session:type_name -> proofline.v1.SessionPosition
@@ -8305,24 +8334,25 @@ var file_proofline_v1_entry_proto_depIdxs = []int32{
 	73,  // 107: proofline.v1.RuleBundle.files:type_name -> proofline.v1.BundledFile
 	109, // 108: proofline.v1.DeclarePurpose.classification_max:type_name -> proofline.v1.Classification
 	93,  // 109: proofline.v1.ResolveApproval.verdict:type_name -> proofline.v1.Verdict
-	9,   // 110: proofline.v1.ChangeAgentState.state:type_name -> proofline.v1.AgentState
-	10,  // 111: proofline.v1.SignOffReview.decision:type_name -> proofline.v1.ReviewDecision
-	94,  // 112: proofline.v1.OpenIncident.severity:type_name -> proofline.v1.Severity
-	11,  // 113: proofline.v1.AdvanceIncident.stage:type_name -> proofline.v1.IncidentStage
-	12,  // 114: proofline.v1.AdvanceIncident.cause:type_name -> proofline.v1.IncidentCause
-	110, // 115: proofline.v1.PlaceHold.target:type_name -> proofline.v1.Target
-	86,  // 116: proofline.v1.SessionProof.last:type_name -> proofline.v1.ProvenEntry
-	89,  // 117: proofline.v1.SessionEvidence.members:type_name -> proofline.v1.SessionMember
-	48,  // 118: proofline.v1.SessionEvidence.statements:type_name -> proofline.v1.BatchStatement
-	86,  // 119: proofline.v1.SessionEvidence.last:type_name -> proofline.v1.ProvenEntry
-	86,  // 120: proofline.v1.SessionEvidence.registrations:type_name -> proofline.v1.ProvenEntry
-	88,  // 121: proofline.v1.SessionEvidence.earlier:type_name -> proofline.v1.SessionEvidence
-	21,  // 122: proofline.v1.SessionEvidence.loss_reports:type_name -> proofline.v1.RecordedLossReport
-	123, // [123:123] is the sub-list for method output_type
-	123, // [123:123] is the sub-list for method input_type
-	123, // [123:123] is the sub-list for extension type_name
-	123, // [123:123] is the sub-list for extension extendee
-	0,   // [0:123] is the sub-list for field type_name
+	110, // 110: proofline.v1.ResolveApproval.approvers:type_name -> proofline.v1.Approver
+	9,   // 111: proofline.v1.ChangeAgentState.state:type_name -> proofline.v1.AgentState
+	10,  // 112: proofline.v1.SignOffReview.decision:type_name -> proofline.v1.ReviewDecision
+	94,  // 113: proofline.v1.OpenIncident.severity:type_name -> proofline.v1.Severity
+	11,  // 114: proofline.v1.AdvanceIncident.stage:type_name -> proofline.v1.IncidentStage
+	12,  // 115: proofline.v1.AdvanceIncident.cause:type_name -> proofline.v1.IncidentCause
+	111, // 116: proofline.v1.PlaceHold.target:type_name -> proofline.v1.Target
+	86,  // 117: proofline.v1.SessionProof.last:type_name -> proofline.v1.ProvenEntry
+	89,  // 118: proofline.v1.SessionEvidence.members:type_name -> proofline.v1.SessionMember
+	48,  // 119: proofline.v1.SessionEvidence.statements:type_name -> proofline.v1.BatchStatement
+	86,  // 120: proofline.v1.SessionEvidence.last:type_name -> proofline.v1.ProvenEntry
+	86,  // 121: proofline.v1.SessionEvidence.registrations:type_name -> proofline.v1.ProvenEntry
+	88,  // 122: proofline.v1.SessionEvidence.earlier:type_name -> proofline.v1.SessionEvidence
+	21,  // 123: proofline.v1.SessionEvidence.loss_reports:type_name -> proofline.v1.RecordedLossReport
+	124, // [124:124] is the sub-list for method output_type
+	124, // [124:124] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_proofline_v1_entry_proto_init() }
@@ -8330,6 +8360,7 @@ func file_proofline_v1_entry_proto_init() {
 	if File_proofline_v1_entry_proto != nil {
 		return
 	}
+	file_proofline_v1_approver_proto_init()
 	file_proofline_v1_containment_proto_init()
 	file_proofline_v1_event_proto_init()
 	file_proofline_v1_outlet_proto_init()

@@ -3580,20 +3580,21 @@ func (x *TargetOrigin) GetSourceEventId() []byte {
 }
 
 type ActionOutcome struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	IntentEventId []byte                 `protobuf:"bytes,1,opt,name=intent_event_id,json=intentEventId,proto3" json:"intent_event_id,omitempty"`
-	Status        OutcomeStatus          `protobuf:"varint,2,opt,name=status,proto3,enum=proofline.v1.OutcomeStatus" json:"status,omitempty"`
-	ErrorType     string                 `protobuf:"bytes,3,opt,name=error_type,json=errorType,proto3" json:"error_type,omitempty"`
-	Records       uint64                 `protobuf:"varint,4,opt,name=records,proto3" json:"records,omitempty"`
-	BytesIn       uint64                 `protobuf:"varint,5,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
-	BytesOut      uint64                 `protobuf:"varint,6,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
-	DurationMs    uint64                 `protobuf:"varint,7,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
-	Accesses      []*DataAccess          `protobuf:"bytes,8,rep,name=accesses,proto3" json:"accesses,omitempty"`
-	AmountMinor   uint64                 `protobuf:"varint,9,opt,name=amount_minor,json=amountMinor,proto3" json:"amount_minor,omitempty"`    // outgoing amount, in minor units of its currency
-	Currency      string                 `protobuf:"bytes,10,opt,name=currency,proto3" json:"currency,omitempty"`                             // as in ActionIntent. From apply version 4
-	ReportDigest  []byte                 `protobuf:"bytes,11,opt,name=report_digest,json=reportDigest,proto3" json:"report_digest,omitempty"` // with `request`: 16 bytes that identify the caller's report; empty if the collector reports by itself. From apply version 5
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	IntentEventId  []byte                 `protobuf:"bytes,1,opt,name=intent_event_id,json=intentEventId,proto3" json:"intent_event_id,omitempty"`
+	Status         OutcomeStatus          `protobuf:"varint,2,opt,name=status,proto3,enum=proofline.v1.OutcomeStatus" json:"status,omitempty"`
+	ErrorType      string                 `protobuf:"bytes,3,opt,name=error_type,json=errorType,proto3" json:"error_type,omitempty"`
+	Records        uint64                 `protobuf:"varint,4,opt,name=records,proto3" json:"records,omitempty"`
+	BytesIn        uint64                 `protobuf:"varint,5,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
+	BytesOut       uint64                 `protobuf:"varint,6,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
+	DurationMs     uint64                 `protobuf:"varint,7,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	Accesses       []*DataAccess          `protobuf:"bytes,8,rep,name=accesses,proto3" json:"accesses,omitempty"`
+	AmountMinor    uint64                 `protobuf:"varint,9,opt,name=amount_minor,json=amountMinor,proto3" json:"amount_minor,omitempty"`          // outgoing amount, in minor units of its currency
+	Currency       string                 `protobuf:"bytes,10,opt,name=currency,proto3" json:"currency,omitempty"`                                   // as in ActionIntent. From apply version 4
+	ReportDigest   []byte                 `protobuf:"bytes,11,opt,name=report_digest,json=reportDigest,proto3" json:"report_digest,omitempty"`       // with `request`: 16 bytes that identify the caller's report; empty if the collector reports by itself. From apply version 5
+	PackedAccesses []byte                 `protobuf:"bytes,12,opt,name=packed_accesses,json=packedAccesses,proto3" json:"packed_accesses,omitempty"` // up to 1,024 further accesses: raw DEFLATE of an ActionOutcome that has only those. From apply version 7
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ActionOutcome) Reset() {
@@ -3699,6 +3700,13 @@ func (x *ActionOutcome) GetCurrency() string {
 func (x *ActionOutcome) GetReportDigest() []byte {
 	if x != nil {
 		return x.ReportDigest
+	}
+	return nil
+}
+
+func (x *ActionOutcome) GetPackedAccesses() []byte {
+	if x != nil {
+		return x.PackedAccesses
 	}
 	return nil
 }
@@ -5445,7 +5453,7 @@ const file_proofline_v1_event_proto_rawDesc = "" +
 	"\fTargetOrigin\x12\x1a\n" +
 	"\bargument\x18\x01 \x01(\tR\bargument\x121\n" +
 	"\x06origin\x18\x02 \x01(\x0e2\x19.proofline.v1.ValueOriginR\x06origin\x12&\n" +
-	"\x0fsource_event_id\x18\x03 \x01(\fR\rsourceEventId\"\x98\x03\n" +
+	"\x0fsource_event_id\x18\x03 \x01(\fR\rsourceEventId\"\xc1\x03\n" +
 	"\rActionOutcome\x12&\n" +
 	"\x0fintent_event_id\x18\x01 \x01(\fR\rintentEventId\x123\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x1b.proofline.v1.OutcomeStatusR\x06status\x12\x1d\n" +
@@ -5460,7 +5468,8 @@ const file_proofline_v1_event_proto_rawDesc = "" +
 	"\famount_minor\x18\t \x01(\x04R\vamountMinor\x12\x1a\n" +
 	"\bcurrency\x18\n" +
 	" \x01(\tR\bcurrency\x12#\n" +
-	"\rreport_digest\x18\v \x01(\fR\freportDigest\"\xff\x01\n" +
+	"\rreport_digest\x18\v \x01(\fR\freportDigest\x12'\n" +
+	"\x0fpacked_accesses\x18\f \x01(\fR\x0epackedAccesses\"\xff\x01\n" +
 	"\n" +
 	"DataAccess\x122\n" +
 	"\bresource\x18\x01 \x01(\v2\x16.proofline.v1.ResourceR\bresource\x12,\n" +

@@ -74,7 +74,7 @@ type Facts struct {
 	SessionServers        uint64   `protobuf:"varint,52,opt,name=session_servers,json=sessionServers,proto3" json:"session_servers,omitempty"`                      // the distinct MCP servers used
 	SessionResources      uint64   `protobuf:"varint,53,opt,name=session_resources,json=sessionResources,proto3" json:"session_resources,omitempty"`                // the distinct resources accessed
 	SessionSystems        uint64   `protobuf:"varint,54,opt,name=session_systems,json=sessionSystems,proto3" json:"session_systems,omitempty"`                      // the distinct systems accessed
-	SessionRecords        uint64   `protobuf:"varint,55,opt,name=session_records,json=sessionRecords,proto3" json:"session_records,omitempty"`                      // the total of `records`
+	SessionRecords        uint64   `protobuf:"varint,55,opt,name=session_records,json=sessionRecords,proto3" json:"session_records,omitempty"`                      // the records so far; for an intent from apply version 7, also those that it and earlier allowed intents request
 	SessionBytesOut       uint64   `protobuf:"varint,56,opt,name=session_bytes_out,json=sessionBytesOut,proto3" json:"session_bytes_out,omitempty"`                 // the total of `bytes_out`
 	SessionAmount         uint64   `protobuf:"varint,57,opt,name=session_amount,json=sessionAmount,proto3" json:"session_amount,omitempty"`                         // the amount moved so far; for an intent, also what it and earlier allowed intents request
 	SessionTokens         uint64   `protobuf:"varint,58,opt,name=session_tokens,json=sessionTokens,proto3" json:"session_tokens,omitempty"`                         // the total of `tokens`
@@ -157,6 +157,14 @@ type Facts struct {
 	Person         string `protobuf:"bytes,190,opt,name=person,proto3" json:"person,omitempty"`                                        // the subject of the session's initiator, which may be a workload; for an e-mail address, its pseudonym. From apply version 5
 	PersonIssuer   string `protobuf:"bytes,191,opt,name=person_issuer,json=personIssuer,proto3" json:"person_issuer,omitempty"`        // the identity provider of that subject. From apply version 5
 	PersonVerified bool   `protobuf:"varint,192,opt,name=person_verified,json=personVerified,proto3" json:"person_verified,omitempty"` // the collector says that a verified token named this initiator, as a relay does for callers that claims admit. From apply version 5
+	// The last day: the current hour and the 24 before it, over all sessions of the tenant. Calls, outcomes and accesses have these facts.
+	// An allowed call counts with what it asks for until its outcome, and an intent counts itself. History and targets' reports count nothing.
+	Currency          string `protobuf:"bytes,200,opt,name=currency,proto3" json:"currency,omitempty"`                                               // the currency of `amount`, such as EUR; empty if it is not known. From apply version 7
+	PersonAmountDay   uint64 `protobuf:"varint,201,opt,name=person_amount_day,json=personAmountDay,proto3" json:"person_amount_day,omitempty"`       // the amount of the person's calls in that currency. From apply version 7
+	AgentAmountDay    uint64 `protobuf:"varint,202,opt,name=agent_amount_day,json=agentAmountDay,proto3" json:"agent_amount_day,omitempty"`          // the amount of the agent's calls in that currency. From apply version 7
+	ResourceAmountDay uint64 `protobuf:"varint,203,opt,name=resource_amount_day,json=resourceAmountDay,proto3" json:"resource_amount_day,omitempty"` // the amount of all calls that name a resource, in that currency; the highest among this call's resources. From apply version 7
+	PersonRecordsDay  uint64 `protobuf:"varint,204,opt,name=person_records_day,json=personRecordsDay,proto3" json:"person_records_day,omitempty"`    // the records of the person's calls. From apply version 7
+	AgentRecordsDay   uint64 `protobuf:"varint,205,opt,name=agent_records_day,json=agentRecordsDay,proto3" json:"agent_records_day,omitempty"`       // the records of the agent's calls. From apply version 7
 	// Optional facts. They are absent before apply version 3, so a rule must test `context has NAME` first.
 	ApprovalCovers          *bool   `protobuf:"varint,170,opt,name=approval_covers,json=approvalCovers,proto3,oneof" json:"approval_covers,omitempty"`                              // an intent has resources with the tag `ask-first`, and an unexpired approval covers each for this agent and tool. From apply version 3
 	SessionDeniedRecent     *uint64 `protobuf:"varint,171,opt,name=session_denied_recent,json=sessionDeniedRecent,proto3,oneof" json:"session_denied_recent,omitempty"`             // like `session_denied`, within the last ten minutes; at most 64. From apply version 3
@@ -977,6 +985,48 @@ func (x *Facts) GetPersonVerified() bool {
 	return false
 }
 
+func (x *Facts) GetCurrency() string {
+	if x != nil {
+		return x.Currency
+	}
+	return ""
+}
+
+func (x *Facts) GetPersonAmountDay() uint64 {
+	if x != nil {
+		return x.PersonAmountDay
+	}
+	return 0
+}
+
+func (x *Facts) GetAgentAmountDay() uint64 {
+	if x != nil {
+		return x.AgentAmountDay
+	}
+	return 0
+}
+
+func (x *Facts) GetResourceAmountDay() uint64 {
+	if x != nil {
+		return x.ResourceAmountDay
+	}
+	return 0
+}
+
+func (x *Facts) GetPersonRecordsDay() uint64 {
+	if x != nil {
+		return x.PersonRecordsDay
+	}
+	return 0
+}
+
+func (x *Facts) GetAgentRecordsDay() uint64 {
+	if x != nil {
+		return x.AgentRecordsDay
+	}
+	return 0
+}
+
 func (x *Facts) GetApprovalCovers() bool {
 	if x != nil && x.ApprovalCovers != nil {
 		return *x.ApprovalCovers
@@ -1086,7 +1136,7 @@ var File_proofline_v1_facts_proto protoreflect.FileDescriptor
 
 const file_proofline_v1_facts_proto_rawDesc = "" +
 	"\n" +
-	"\x18proofline/v1/facts.proto\x12\fproofline.v1\"\xd7'\n" +
+	"\x18proofline/v1/facts.proto\x12\fproofline.v1\"\xd9)\n" +
 	"\x05Facts\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12\x14\n" +
@@ -1208,7 +1258,13 @@ const file_proofline_v1_facts_proto_rawDesc = "" +
 	"\vstep_up_acr\x18\xa3\x01 \x01(\tR\tstepUpAcr\x12\x17\n" +
 	"\x06person\x18\xbe\x01 \x01(\tR\x06person\x12$\n" +
 	"\rperson_issuer\x18\xbf\x01 \x01(\tR\fpersonIssuer\x12(\n" +
-	"\x0fperson_verified\x18\xc0\x01 \x01(\bR\x0epersonVerified\x12-\n" +
+	"\x0fperson_verified\x18\xc0\x01 \x01(\bR\x0epersonVerified\x12\x1b\n" +
+	"\bcurrency\x18\xc8\x01 \x01(\tR\bcurrency\x12+\n" +
+	"\x11person_amount_day\x18\xc9\x01 \x01(\x04R\x0fpersonAmountDay\x12)\n" +
+	"\x10agent_amount_day\x18\xca\x01 \x01(\x04R\x0eagentAmountDay\x12/\n" +
+	"\x13resource_amount_day\x18\xcb\x01 \x01(\x04R\x11resourceAmountDay\x12-\n" +
+	"\x12person_records_day\x18\xcc\x01 \x01(\x04R\x10personRecordsDay\x12+\n" +
+	"\x11agent_records_day\x18\xcd\x01 \x01(\x04R\x0fagentRecordsDay\x12-\n" +
 	"\x0fapproval_covers\x18\xaa\x01 \x01(\bH\x00R\x0eapprovalCovers\x88\x01\x01\x128\n" +
 	"\x15session_denied_recent\x18\xab\x01 \x01(\x04H\x01R\x13sessionDeniedRecent\x88\x01\x01\x12:\n" +
 	"\x16session_spawned_recent\x18\xac\x01 \x01(\x04H\x02R\x14sessionSpawnedRecent\x88\x01\x01\x12@\n" +

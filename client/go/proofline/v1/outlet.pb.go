@@ -922,6 +922,7 @@ type Signal struct {
 	Severity         Severity               `protobuf:"varint,8,opt,name=severity,proto3,enum=proofline.v1.Severity" json:"severity,omitempty"`          // of that rule
 	RuleDescription  string                 `protobuf:"bytes,9,opt,name=rule_description,json=ruleDescription,proto3" json:"rule_description,omitempty"` // the rule's description at the time
 	TokenIssuer      string                 `protobuf:"bytes,10,opt,name=token_issuer,json=tokenIssuer,proto3" json:"token_issuer,omitempty"`            // of TOKEN_CLAIMS_CHANGE; without one, the message is sent as a CREDENTIAL_CHANGE
+	StillNeeded      []*ApproverQuorum      `protobuf:"bytes,11,rep,name=still_needed,json=stillNeeded,proto3" json:"still_needed,omitempty"`            // of APPROVAL_WAITS, if a rule names a group: who must still approve
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1024,6 +1025,13 @@ func (x *Signal) GetTokenIssuer() string {
 		return x.TokenIssuer
 	}
 	return ""
+}
+
+func (x *Signal) GetStillNeeded() []*ApproverQuorum {
+	if x != nil {
+		return x.StillNeeded
+	}
+	return nil
 }
 
 // The delivery result of a message, as reported by the sending node. Times are by that node's clock.
@@ -1179,7 +1187,7 @@ var File_proofline_v1_outlet_proto protoreflect.FileDescriptor
 
 const file_proofline_v1_outlet_proto_rawDesc = "" +
 	"\n" +
-	"\x19proofline/v1/outlet.proto\x12\fproofline.v1\x1a\x1eproofline/v1/containment.proto\x1a\x1bproofline/v1/severity.proto\"\xb5\x03\n" +
+	"\x19proofline/v1/outlet.proto\x12\fproofline.v1\x1a\x1bproofline/v1/approver.proto\x1a\x1eproofline/v1/containment.proto\x1a\x1bproofline/v1/severity.proto\"\xb5\x03\n" +
 	"\x06Outlet\x12\x1b\n" +
 	"\toutlet_id\x18\x01 \x01(\tR\boutletId\x12\x1b\n" +
 	"\ttenant_id\x18\x02 \x01(\tR\btenantId\x12D\n" +
@@ -1218,7 +1226,7 @@ const file_proofline_v1_outlet_proto_rawDesc = "" +
 	"\fVerifyOutlet\x12\x1b\n" +
 	"\toutlet_id\x18\x01 \x01(\tR\boutletId\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x91\x03\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xd2\x03\n" +
 	"\x06Signal\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.proofline.v1.SignalKindR\x04kind\x12,\n" +
 	"\x06target\x18\x02 \x01(\v2\x14.proofline.v1.TargetR\x06target\x12)\n" +
@@ -1231,7 +1239,8 @@ const file_proofline_v1_outlet_proto_rawDesc = "" +
 	"\bseverity\x18\b \x01(\x0e2\x16.proofline.v1.SeverityR\bseverity\x12)\n" +
 	"\x10rule_description\x18\t \x01(\tR\x0fruleDescription\x12!\n" +
 	"\ftoken_issuer\x18\n" +
-	" \x01(\tR\vtokenIssuer\"\xdd\x03\n" +
+	" \x01(\tR\vtokenIssuer\x12?\n" +
+	"\fstill_needed\x18\v \x03(\v2\x1c.proofline.v1.ApproverQuorumR\vstillNeeded\"\xdd\x03\n" +
 	"\x0eOutletDelivery\x12\x1b\n" +
 	"\toutlet_id\x18\x01 \x01(\tR\boutletId\x12%\n" +
 	"\x0econtainment_id\x18\x02 \x01(\x04R\rcontainmentId\x12\x1f\n" +
@@ -1325,6 +1334,7 @@ var file_proofline_v1_outlet_proto_goTypes = []any{
 	(*OutletDelivery)(nil),     // 15: proofline.v1.OutletDelivery
 	(Severity)(0),              // 16: proofline.v1.Severity
 	(*Target)(nil),             // 17: proofline.v1.Target
+	(*ApproverQuorum)(nil),     // 18: proofline.v1.ApproverQuorum
 }
 var file_proofline_v1_outlet_proto_depIdxs = []int32{
 	8,  // 0: proofline.v1.Outlet.shared_signals:type_name -> proofline.v1.SharedSignals
@@ -1338,12 +1348,13 @@ var file_proofline_v1_outlet_proto_depIdxs = []int32{
 	5,  // 8: proofline.v1.Signal.kind:type_name -> proofline.v1.SignalKind
 	17, // 9: proofline.v1.Signal.target:type_name -> proofline.v1.Target
 	16, // 10: proofline.v1.Signal.severity:type_name -> proofline.v1.Severity
-	6,  // 11: proofline.v1.OutletDelivery.result:type_name -> proofline.v1.DeliveryResult
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	18, // 11: proofline.v1.Signal.still_needed:type_name -> proofline.v1.ApproverQuorum
+	6,  // 12: proofline.v1.OutletDelivery.result:type_name -> proofline.v1.DeliveryResult
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_proofline_v1_outlet_proto_init() }
@@ -1351,6 +1362,7 @@ func file_proofline_v1_outlet_proto_init() {
 	if File_proofline_v1_outlet_proto != nil {
 		return
 	}
+	file_proofline_v1_approver_proto_init()
 	file_proofline_v1_containment_proto_init()
 	file_proofline_v1_severity_proto_init()
 	file_proofline_v1_outlet_proto_msgTypes[0].OneofWrappers = []any{

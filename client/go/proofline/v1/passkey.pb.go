@@ -151,6 +151,7 @@ type PasskeyTenant struct {
 	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`              // never "*"
 	Subject       string                 `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`                                // the person's subject in this tenant's events; used to prevent self-approval
 	ConfirmsOnly  bool                   `protobuf:"varint,3,opt,name=confirms_only,json=confirmsOnly,proto3" json:"confirms_only,omitempty"` // it only confirms the person's own calls. From apply version 4
+	Groups        []string               `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`                                  // it approves the calls whose rules name one of these, even with `confirms_only`. From apply version 7
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -204,6 +205,13 @@ func (x *PasskeyTenant) GetConfirmsOnly() bool {
 		return x.ConfirmsOnly
 	}
 	return false
+}
+
+func (x *PasskeyTenant) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
 }
 
 // Revokes one passkey. The operator's signing key and other passkeys stay.
@@ -343,11 +351,12 @@ const file_proofline_v1_passkey_proto_rawDesc = "" +
 	"\voperator_id\x18\x01 \x01(\tR\n" +
 	"operatorId\x12/\n" +
 	"\apasskey\x18\x02 \x01(\v2\x15.proofline.v1.PasskeyR\apasskey\x125\n" +
-	"\atenants\x18\x03 \x03(\v2\x1b.proofline.v1.PasskeyTenantR\atenants\"k\n" +
+	"\atenants\x18\x03 \x03(\v2\x1b.proofline.v1.PasskeyTenantR\atenants\"\x83\x01\n" +
 	"\rPasskeyTenant\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12#\n" +
-	"\rconfirms_only\x18\x03 \x01(\bR\fconfirmsOnly\"m\n" +
+	"\rconfirms_only\x18\x03 \x01(\bR\fconfirmsOnly\x12\x16\n" +
+	"\x06groups\x18\x04 \x03(\tR\x06groups\"m\n" +
 	"\rRevokePasskey\x12\x1f\n" +
 	"\voperator_id\x18\x01 \x01(\tR\n" +
 	"operatorId\x12#\n" +

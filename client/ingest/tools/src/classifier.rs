@@ -3,6 +3,7 @@
 mod argument_kinds;
 mod json_texts;
 mod mapped_call;
+mod resource_list;
 mod stated;
 mod unmapped;
 
@@ -13,7 +14,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use self::{
-    mapped_call::{MappedCall, MappedIntent, canonical_json, fit},
+    mapped_call::{MappedCall, MappedIntent, canonical_json},
     unmapped::UnmappedCall,
 };
 use crate::{
@@ -354,7 +355,10 @@ impl<'a> CallClassifier<'a> {
                 tool.declared_hints = self.hints.and_then(ToolHints::beside_map);
                 let mut reading = known.intent(self.map, tool.clone());
                 if let Some(parsed) = known.parsed_arguments(self.map) {
-                    reading.add_reading(known.with_arguments(&parsed).intent(self.map, tool));
+                    reading.add_reading(
+                        self.map,
+                        known.with_arguments(&parsed).intent(self.map, tool),
+                    );
                 }
                 (reading, known.canonical_arguments())
             }
@@ -414,6 +418,7 @@ impl<'a> CallClassifier<'a> {
                 None => verb_by_name(name) == Some(v1::ActionVerb::ResourceRead),
             };
             hold_unread(
+                map,
                 &mut reading,
                 has_command || (is_read && map.reads_unmapped()),
             );
@@ -422,7 +427,7 @@ impl<'a> CallClassifier<'a> {
         for mistake in self.naming_mistakes(call) {
             let resources = &mut reading.intent.resources;
             resources.push(mistake.resource());
-            *resources = fit(std::mem::take(resources));
+            *resources = self.map.fit(std::mem::take(resources));
             reading.unreadable.push(mistake);
         }
 
@@ -467,7 +472,7 @@ impl<'a> CallClassifier<'a> {
         };
         let parsed = known.parsed_arguments(self.map);
         let known = known.with_arguments(parsed.as_ref().unwrap_or(call.arguments));
-        let (happened, shown) = (known.effects(None), known.result_records());
+        let (happened, shown) = (known.effects(self.map, None), known.result_records());
         self.known.extend(shown);
         happened
     }
@@ -486,7 +491,7 @@ impl<'a> CallClassifier<'a> {
         };
         let mut effects = self
             .find(&call, result)
-            .map(|known| known.effects(Some(intent)))
+            .map(|known| known.effects(self.map, Some(intent)))
             .unwrap_or_default();
         if effects.amount_minor == 0 {
             effects.amount_minor = intent.amount_minor;
@@ -543,7 +548,7 @@ impl<'a> CallClassifier<'a> {
 }
 
 /// Holds the call of an agent's own tool. The developer answers for it if a guess has read it.
-fn hold_unread(reading: &mut MappedIntent, is_guessed: bool) {
+fn hold_unread(map: &ToolMap, reading: &mut MappedIntent, is_guessed: bool) {
     reading.outline.is_unparsed = true;
     reading.mark_tool(Effect::NotUnderstood);
 
@@ -552,7 +557,7 @@ fn hold_unread(reading: &mut MappedIntent, is_guessed: bool) {
         tool.tags.push(OWN_WORK.to_owned());
     }
     settle_qualifiers(resources);
-    *resources = fit(std::mem::take(resources));
+    *resources = map.fit(std::mem::take(resources));
 }
 
 #[cfg(test)]

@@ -50,7 +50,7 @@ pub(crate) struct Condition {
     #[serde(default, deserialize_with = "enums::environment")]
     environment: v1::Environment,
     #[serde(default)]
-    tags: Vec<Template>,
+    pub(crate) tags: Vec<Template>,
     #[serde(default, deserialize_with = "enums::verb")]
     pub(crate) verb: v1::ActionVerb,
     #[serde(default, deserialize_with = "enums::tier")]

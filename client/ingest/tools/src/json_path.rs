@@ -464,6 +464,11 @@ impl Template {
             .collect()
     }
 
+    /// Returns whether some values could give a text.
+    pub(crate) fn may_be(&self, text: &str) -> bool {
+        proofline_format::matches_glob(&self.without_values().replace('?', "*"), text)
+    }
+
     /// Tells whether the text can be made before there is a result.
     pub(crate) fn is_of_intent(&self) -> bool {
         self.pieces.iter().all(|piece| match piece {

@@ -82,6 +82,7 @@ pub use outline::is_harmless;
 pub use pseudonym::Pseudonyms;
 pub use result::ToolResult;
 pub use selection::{LOG_PREFIX, MapChoice, MapSelection, SelectionError};
+pub use spec::Quantity;
 pub use target::{CallTargets, ResultTrust, Target};
 pub use token::TokenPolicy;
 pub use workspace::Workspace;

@@ -10,7 +10,7 @@ use crate::{
     condition::Condition,
     name,
     program::{ProgramTable, program_name},
-    spec::ToolSpec,
+    spec::{Quantity, ToolSpec},
     token::{ShellPolicies, TokenPolicy},
     workspace::Workspace,
     writing_scope::WritingNeed,
@@ -95,6 +95,9 @@ pub struct ToolMap {
     /// Whether an amount without units is unreadable.
     #[serde(skip)]
     pub(crate) requires_units: bool,
+    /// Whether the log accepts long lists, and cuts that name a scheme.
+    #[serde(skip)]
+    pub(crate) keeps_lists: bool,
     #[serde(skip)]
     warnings: Vec<String>,
 }
@@ -170,6 +173,7 @@ impl ToolMap {
         self.read_unmapped = later.read_unmapped.or(self.read_unmapped);
         self.has_outlines |= later.has_outlines;
         self.requires_units |= later.requires_units;
+        self.keeps_lists |= later.keeps_lists;
         self
     }
 
@@ -205,6 +209,21 @@ impl ToolMap {
              tags = ['credentials']"
         );
         Ok(self.with(map.parse()?))
+    }
+
+    /// Puts the shipped maps below this one: hooks get their agent's without an activation.
+    pub fn over_shipped(self) -> Self {
+        let shipped = Self::shipped_names().filter_map(Self::shipped);
+        shipped.fold(Self::default(), Self::with).with(self)
+    }
+
+    /// Reads calls as a relay does for a log of the newest apply version.
+    pub fn for_newest_version(self) -> Self {
+        Self {
+            requires_units: true,
+            keeps_lists: true,
+            ..self.with_outlines()
+        }
     }
 
     /// Gives every intent an outline. Only a log of apply version 4 accepts that.
@@ -288,9 +307,72 @@ impl ToolMap {
         self.tool.keys().map(String::as_str)
     }
 
-    /// Returns whether a call of a tool, or of any tool, can have an amount.
-    pub fn gives_amount(&self, tool: Option<&str>) -> bool {
-        self.specs(tool).any(|spec| spec.amount.is_some())
+    /// Returns the server and the name of each tool. The server is empty if the tool may be on any.
+    pub fn tools(&self) -> impl Iterator<Item = (&str, &str)> {
+        let of_servers = self
+            .server
+            .iter()
+            .flat_map(|(server, it)| it.tool.keys().map(|tool| (server.as_str(), tool.as_str())));
+        self.tool_names().map(|tool| ("", tool)).chain(of_servers)
+    }
+
+    /// Returns whether the map says what a call of a tool does.
+    pub fn describes(&self, server: &str, tool: &str) -> bool {
+        self.find(server, tool).is_some() || self.find_on_any_server(server, tool).is_some()
+    }
+
+    /// Returns whether a call of a tool, or of any tool, can have a quantity before it runs.
+    pub fn gives(&self, tool: Option<&str>, quantity: Quantity) -> bool {
+        self.specs(tool).any(|spec| spec.gives(quantity))
+    }
+
+    /// Returns the currencies of the amounts.
+    pub fn currencies(&self) -> impl Iterator<Item = &str> {
+        let amounts = self.specs(None).flat_map(|spec| &spec.amount);
+        amounts
+            .map(|it| it.currency.as_str())
+            .filter(|it| !it.is_empty())
+    }
+
+    /// Returns whether a tool or a condition can give a resource a tag.
+    pub fn gives_tag(&self, tag: &str) -> bool {
+        let has = |conditions: &BTreeMap<String, Condition>| {
+            conditions
+                .values()
+                .flat_map(|it| &it.tags)
+                .any(|it| it.may_be(tag))
+        };
+        has(&self.when)
+            || self.specs(None).any(|spec| {
+                has(&spec.when)
+                    || spec
+                        .resource
+                        .iter()
+                        .flat_map(|it| &it.tags)
+                        .any(|it| it.may_be(tag))
+                    || spec.compare.iter().any(|it| it.tag == tag)
+                    || spec.count.iter().any(|it| it.tag == tag)
+            })
+    }
+
+    /// Returns the audience and the scope of each token that an agent can get.
+    pub fn token_scopes(&self, agent: &str) -> impl Iterator<Item = (String, String)> {
+        let of_shell = self
+            .shell_token
+            .0
+            .values()
+            .flat_map(|it| [&it.read, &it.write]);
+        let all = self
+            .specs(None)
+            .flat_map(|spec| &spec.token)
+            .chain(of_shell);
+        let own = all.filter(move |policy| policy.admits(agent));
+        own.flat_map(|policy| {
+            policy
+                .scopes
+                .iter()
+                .map(|scope| (policy.audience.clone(), scope.clone()))
+        })
     }
 
     /// Returns whether a call of a tool, or of any tool, can have a verb.

@@ -14,6 +14,19 @@ use crate::{
     token::TokenPolicy,
 };
 
+/// What rules can limit, if a map finds it in a call's arguments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quantity {
+    /// An amount, even one that only the result has.
+    PaidAmount,
+    /// An amount.
+    Amount,
+    /// An amount, and a resource that it counts for.
+    ResourceAmount,
+    /// A number of records.
+    Records,
+}
+
 /// The description of one tool.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -56,6 +69,11 @@ pub(crate) struct ToolSpec {
     pub(crate) targets: Option<Vec<JsonPath>>,
     /// The list whose length is how many records came back; one for each resource without it.
     pub(crate) records: Option<JsonPath>,
+    /// The argument that says how many records the call asks for: a number, or a list.
+    #[serde(default, deserialize_with = "argument_path")]
+    pub(crate) requested_records: Option<JsonPath>,
+    /// How many the tool returns at most without that argument.
+    pub(crate) default_records: Option<u64>,
     pub(crate) amount: Option<AmountSpec>,
     #[serde(default)]
     pub(crate) compare: Vec<Comparison>,
@@ -80,6 +98,25 @@ impl ToolSpec {
             .peekable();
         let has_resource = uris.peek().is_none() || uris.any(|uri| uri.arguments().all(is_given));
         has_resource && self.shell.iter().chain(&self.sql).all(is_given)
+    }
+
+    pub(crate) fn gives(&self, quantity: Quantity) -> bool {
+        let is_asked = |it: &AmountSpec| matches!(&it.source, AmountSource::Paid { place, .. } if place.root == PathRoot::Arguments);
+        let names_resource = |it: &ToolResource| it.uri.is_of_intent();
+        match quantity {
+            Quantity::PaidAmount => self.amount.is_some(),
+            Quantity::Amount => self.amount.as_ref().is_some_and(is_asked),
+            Quantity::ResourceAmount => {
+                self.gives(Quantity::Amount) && self.resource.iter().any(names_resource)
+            }
+            Quantity::Records => self.requested_records().is_some(),
+        }
+    }
+
+    /// Returns the argument with the number of records, which `records` may name too.
+    pub(crate) fn requested_records(&self) -> Option<&JsonPath> {
+        let mut paths = self.requested_records.iter().chain(&self.records);
+        paths.find(|path| path.root == PathRoot::Arguments)
     }
 
     /// Returns whether its intent depends on `known`.
@@ -212,6 +249,15 @@ fn argument_paths<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<JsonP
             "the target \"{path}\" must begin with `arguments`"
         ))),
         None => Ok(Some(paths)),
+    }
+}
+
+fn argument_path<'de, D: Deserializer<'de>>(from: D) -> Result<Option<JsonPath>, D::Error> {
+    match JsonPath::deserialize(from)? {
+        path if path.root == PathRoot::Arguments => Ok(Some(path)),
+        path => Err(de::Error::custom(format!(
+            "\"{path}\" must begin with `arguments`: a call is judged before it has a result"
+        ))),
     }
 }
 

@@ -249,6 +249,12 @@ pub(super) fn approval_needed(
         return AuthorizationResponse { message, ..held };
     }
 
+    let findings = decision.receipt.findings.iter();
+    let quorums = findings.filter_map(|it| set?.rule(&it.rule_id)?.enforced_quorum().cloned());
+    let approvers = match v1::ApproverQuorum::describe(&Vec::from_iter(quorums)) {
+        groups if groups.is_empty() => "a responder".to_owned(),
+        groups => groups,
+    };
     let grant = grant_command(index, tenant);
     let has_page =
         !tenant.console.is_empty() && set.is_some_and(|set| may_be_confirmed(decision, set));
@@ -261,7 +267,7 @@ pub(super) fn approval_needed(
     };
 
     AuthorizationResponse {
-        message: format!("{needs}; a responder can grant it with `{grant}`. Then repeat the call"),
+        message: format!("{needs}; {approvers} can grant it with `{grant}`. Then repeat the call"),
         wait: Some(format!("/v1/ask/{id}?wait_s=60")),
         approval: Some(index.to_string()),
         grant: Some(grant),

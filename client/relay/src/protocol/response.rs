@@ -94,10 +94,10 @@ impl AuthorizationResponse {
 
         match &self.confirm {
             Some(page) => format!(
-                "The person you work for can confirm it at {page} or a responder can grant it with \
+                "The person you work for can confirm it at {page} or an approver can grant it with \
                  `{grant}`."
             ),
-            None => format!("A responder can grant it with `{grant}`."),
+            None => format!("An approver can grant it with `{grant}`."),
         }
     }
 }

@@ -200,6 +200,7 @@ pub fn passkey_subjects(
             tenant_id: tenant.clone(),
             subject,
             confirms_only: false,
+            groups: Vec::new(),
         }));
     }
     Ok(subjects)

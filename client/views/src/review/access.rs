@@ -1,5 +1,6 @@
 //! The authority that a session held, and what an agent used of what it was granted.
 
+use super::tokens::{ScopeUse, scope_uses};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::review::analysis::{AccessReview, PurposeDeclared, Usage, authority_of};
@@ -19,6 +20,7 @@ use crate::{
     connection::Connection,
     json::Decimal,
     lineage::{self, QueryResult, Window},
+    targets::{AccessClass, TargetQuery},
 };
 
 /// The credentials of a session, and what it reached with them.
@@ -127,6 +129,12 @@ pub struct AccessReport {
     pub granted_not_used: UnusedGrants,
     /// What the agent used at least once without a grant.
     pub used_not_granted: UngrantedUses,
+    /// The scopes of its access tokens. Absent if it can get none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub scopes: Vec<ScopeUse>,
+    /// Why records of the targets may be missing. Absent if none are, or if no collector reports for a target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub targets_gap: Option<String>,
     pub summary: QueryResult,
     /// The inputs that one node reported without a proof.
     pub not_proven: Vec<&'static str>,
@@ -173,10 +181,11 @@ pub struct UngrantedUses {
 }
 
 /// Reviews an agent's access, each call by the grant of its time. Its uses are verified, but one
-/// node reports the grants.
+/// node reports the grants. `offered` has the audiences and scopes that the tool maps give it.
 pub async fn access(
     agent: &str,
     tenant: &str,
+    offered: impl Iterator<Item = (String, String)>,
     window: &Window,
     connection: &Connection,
 ) -> Result<WithBasis<AccessReport>> {
@@ -186,8 +195,34 @@ pub async fn access(
     // As in a pack, a blocked call that ran counts in the period of its outcome.
     entries.retain(|entry| summary.summary.question.contains(entry.index));
     let entries = with_earlier_calls(entries, tenant, window, connection).await?;
-    let review = AccessReview::from_entries(&entries, &purposes.grants, end_of(&summary, window));
-    let access = AgentAccess::from_entries(&entries, &purposes.grants);
+
+    // A target's log may arrive long after the window.
+    let mut targets = None;
+    if let Some(first) = entries
+        .iter()
+        .find(|it| call::token(it).is_some() || call::is_blocked(it))
+    {
+        let query =
+            TargetQuery::since(first.committed_unix_ns, tenant, &window.purpose, connection);
+        targets = query
+            .run_if_any(crate::containment::history(tenant, connection))
+            .await?;
+    }
+    let after_denial = targets
+        .iter()
+        .flat_map(|it| &it.accesses)
+        .filter(|it| it.class != AccessClass::Refused);
+    let seen_run = after_denial
+        .filter_map(|it| Some(it.refused_intent.as_ref()?.index.0))
+        .collect();
+
+    let access = AgentAccess::with_targets(&entries, &purposes.grants, &seen_run);
+    let review = AccessReview::from_access(
+        &access,
+        &entries,
+        &purposes.grants,
+        end_of(&summary, window),
+    );
 
     let mut not_proven = vec![
         "the access that the purposes grant, which the node reported. The access that was used is \
@@ -229,6 +264,8 @@ pub async fn access(
             tools: review.tools_not_granted,
             resources: review.resources_not_granted,
         },
+        scopes: scope_uses(&entries, offered, targets.as_ref()),
+        targets_gap: targets.and_then(|it| it.gap),
         summary,
         not_proven,
     }))

@@ -66,6 +66,10 @@ pub struct SimulationResult {
     /// The exact text of that file.
     #[serde(skip)]
     pub file: String,
+    /// How the maps read the calls among the events. Absent if only shipped maps apply. It is not part
+    /// of the report, whose rules are judged by the recorded facts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub maps: Option<super::trial::MapTrial>,
 }
 
 fn as_hex<S: serde::Serializer>(digest: &blake3::Hash, serializer: S) -> Result<S::Ok, S::Error> {
@@ -218,7 +222,7 @@ pub async fn simulate_recent(
     result(candidate, window, &checkpoint, comparison, connection)
 }
 
-fn entries_in_ended_logs(connection: &Connection) -> Result<u64> {
+pub(super) fn entries_in_ended_logs(connection: &Connection) -> Result<u64> {
     let ended = connection.ended_logs()?;
     Ok(ended.iter().map(|log| log.last().size.within_log().0).sum())
 }
@@ -300,6 +304,7 @@ fn result(
             digest: blake3::hash(file.as_bytes()),
             report,
             file,
+            maps: None,
         },
     ))
 }

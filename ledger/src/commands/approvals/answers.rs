@@ -4,6 +4,7 @@ use crate::state::Tx;
 use proofline_proto::{feature::Feature, logs, v1};
 use v1::event::Body;
 
+use super::groups::{Requirement, Rows};
 use super::{is_for_person, is_lapsed, list, superseded_key};
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::passkeys;
@@ -28,7 +29,7 @@ commands! { |tx, context|
         resolve(tx, request, &context.command.signed, context.index);
     [1 Responder from 1]
     WithdrawApproval(request) of Tenant(&request.tenant_id), changes NoSigner =>
-        withdraw(tx.ledger, tx.writes, request, context.index, context.now);
+        withdraw(tx.ledger, tx.writes, request, &context.command.signed, context.index, context.now);
 }
 
 /// Applies a responder's resolution, which becomes entry `index`.
@@ -82,13 +83,30 @@ fn resolve(
         .into());
     }
 
+    let rows = Rows::Pending(tx.writes);
+    let requirement = Requirement::load(&rows, &row.rules)?;
     if request.confirmation {
         check_confirmation(tx.ledger, tx.writes, request, signed, &row)?;
     } else {
+        requirement.check_signers(&rows, signed, &row.tenant_id)?;
         check_approvers(tx.writes, request, signed, &row, version)?;
     }
     if request.scope_until_unix_ns != 0 {
-        check_scope(tx.ledger, tx.writes, request, &row)?;
+        check_scope(tx.ledger, tx.writes, request, &row, &requirement)?;
+    }
+
+    if request.verdict() == v1::Verdict::Allow && !requirement.quorums.is_empty() {
+        row.approvers = requirement.add_approvers(&rows, &row, request, signed, index, now)?;
+    } else if request.partial || !request.approvers.is_empty() {
+        return Err(Refusal::Malformed(
+            "only the approval of a call that needs a group names its approvers",
+        )
+        .into());
+    }
+    if request.partial {
+        let needed = v1::ApproverQuorum::remaining(&requirement.quorums, &row.approvers);
+        tx.writes.put(Table::Approvals, key, &row);
+        return Ok(subscribers::enqueue_answer(tx, &row, needed)?);
     }
 
     let previous = row.clone();
@@ -100,7 +118,7 @@ fn resolve(
     list(tx.writes, &key, previous, &row);
     tx.writes.put(Table::Approvals, key, &row);
     tx.ledger.approval_generation += 1;
-    subscribers::enqueue_answer(tx, &row)?;
+    subscribers::enqueue_answer(tx, &row, Vec::new())?;
     Ok(())
 }
 
@@ -206,6 +224,7 @@ fn check_scope(
     writes: &WriteSet<'_>,
     request: &v1::ResolveApproval,
     row: &ApprovalRow,
+    requirement: &Requirement,
 ) -> Result<(), ApplyError> {
     let life = request
         .scope_until_unix_ns
@@ -218,7 +237,10 @@ fn check_scope(
 
     // Nodes sweep the entries of earlier logs at different times.
     let is_in_this_log = logs::log_of(row.intent_index) == logs::log_of(ledger.log.next().0);
-    if is_in_this_log && approval_scope::can_be_chosen(&requested_intent(ledger, writes, row)?) {
+    if is_in_this_log
+        && requirement.quorums.is_empty()
+        && approval_scope::can_be_chosen(&requested_intent(ledger, writes, row)?)
+    {
         Ok(())
     } else {
         Err(Refusal::Malformed("this call can only be approved by itself, without a scope").into())
@@ -260,6 +282,7 @@ fn withdraw(
     ledger: &Ledger,
     writes: &mut WriteSet<'_>,
     request: &v1::WithdrawApproval,
+    signed: &v1::SignedCommand,
     index: EntryIndex,
     now: UnixNanos,
 ) -> Result<(), ApplyError> {
@@ -292,6 +315,9 @@ fn withdraw(
         }
         .into());
     };
+
+    let rows = Rows::Pending(writes);
+    Requirement::load(&rows, &row.rules)?.check_signers(&rows, signed, &row.tenant_id)?;
 
     let was_covering = Feature::ApprovalScopes.is_in(ledger.log.version)
         && row.used_by.is_some()

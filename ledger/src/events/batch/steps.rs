@@ -24,7 +24,7 @@ use super::collector::{CollectorRegistration, is_agent_in_scope, named_agent};
 use super::tool_maps::MapReading;
 use crate::commands::containment::{self, Coverage};
 use crate::commands::{holds, pseudonym_keys};
-use crate::events::facts::{self, DeniedByContainment, Observation};
+use crate::events::facts::{self, DeniedByContainment, Membership, Observation};
 use crate::events::requests::{self, RequestMatch};
 use crate::events::{collector_memory, decision, duplicates, loss_reports, notices, tokens};
 use crate::rules::RuleSet;
@@ -148,12 +148,16 @@ impl<'a> EventContext<'a> {
         } = self.admitted;
 
         let mut request = requests::find(&tx.ledger.log, tx.writes, event)?;
-        let counted_in = session.filter(|_| !is_mismatch);
-        let mut observed = facts::observe(tx, &self.judged, &self.agent, counted_in)?;
+        let membership = if is_mismatch {
+            Membership::Mismatch
+        } else {
+            Membership::Session(session)
+        };
+        let mut observed = facts::observe(tx, &self.judged, &self.agent, membership)?;
         if is_mismatch && observed.facts.intent_unknown {
             request = RequestMatch::Unrelated;
         }
-        observed.is_mismatch = is_mismatch;
+
         observed.is_unread = reading == MapReading::Missing;
 
         observed.has_other_keys =

@@ -8,7 +8,9 @@ use super::session::SessionState;
 use super::{SECOND_NS, add};
 use crate::crypto::hash::Member;
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::limits::{COUNT_MAX, MEMBERS_PER_EVENT_MAX, STANDING_CREDENTIAL_S, session_set_max};
+use crate::limits::{
+    COUNT_MAX, EVENT_LIST_MAX, MEMBERS_PER_EVENT_MAX, STANDING_CREDENTIAL_S, session_set_max,
+};
 use crate::model::act::{self, EventSummary};
 use crate::model::event::is_vouched_for;
 use crate::storage::fact_rows::{
@@ -23,6 +25,16 @@ use crate::storage::writes::{RowHandle, WriteSet};
 /// Returns the member that stands for the event's tool, with its server, in sets and keys.
 pub(super) fn called_tool(writes: &WriteSet<'_>, facts: &v1::Facts) -> Option<Member> {
     (!facts.tool.is_empty()).then(|| writes.member(&sets::joined(&facts.server, &facts.tool)))
+}
+
+/// Returns how many members an event may insert into the sets of sessions. An outcome with packed
+/// accesses gets as many as the events that it would fill.
+pub(super) fn budget(event: &v1::Event) -> usize {
+    let lists = match &event.body {
+        Some(Body::ActionOutcome(outcome)) => outcome.accesses.len().div_ceil(EVENT_LIST_MAX),
+        _ => 1,
+    };
+    MEMBERS_PER_EVENT_MAX * lists.max(1)
 }
 
 /// Tracks the accesses of one event.
@@ -98,7 +110,7 @@ impl<'e> AccessTracker<'_, '_, 'e> {
     /// Inserts the resources that are not in development into a set of their own, which has its own
     /// budget.
     fn track_outside_development(&mut self) -> Result<(), StoreFault> {
-        self.budget = MEMBERS_PER_EVENT_MAX;
+        self.budget = budget(self.event);
 
         let act = self.act;
         for resource in &act.resources {

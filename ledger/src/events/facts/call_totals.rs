@@ -51,7 +51,7 @@ pub(super) struct Increase {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct CallTotals {
+pub(super) struct CallTotals {
     #[prost(message, repeated, tag = "1")]
     runs: Vec<ReporterRuns>,
     /// The greatest of the successes that end a request to a relay, which runs once.
@@ -76,10 +76,53 @@ struct ReporterRuns {
     sum: Quantities,
 }
 
-/// The row of one call, which is swept with the reports that it lists.
-pub(super) struct CallTotalsRow {
+/// A row about one call, which is swept with the reports that it lists.
+#[derive(Debug)]
+pub(super) struct CallRow {
     key: RowKey,
     row: CallsRow,
+}
+
+impl CallRow {
+    /// Reads a row, and its content if it has any.
+    pub(super) fn open<T: Message + Default>(
+        ledger: &Ledger,
+        writes: &WriteSet<'_>,
+        tenant: &str,
+        key: RowKey,
+    ) -> Result<(Self, Option<T>), StoreFault> {
+        let row: CallsRow = writes.read(Table::Members, &key)?.unwrap_or_default();
+
+        // Only some nodes may have swept a row whose reports are all forgotten.
+        let mut is_remembered = false;
+        for report in row.firsts() {
+            is_remembered =
+                is_remembered || intents::is_remembered(ledger, writes, tenant, report)?;
+        }
+        if !is_remembered {
+            let row = CallsRow::default();
+            return Ok((Self { key, row }, None));
+        }
+
+        let content = row::decode(Table::Members, &key, &row.totals)?;
+        Ok((Self { key, row }, Some(content)))
+    }
+
+    pub(super) fn write(
+        mut self,
+        writes: &mut WriteSet<'_>,
+        report: EntryIndex,
+        content: &impl Message,
+    ) {
+        self.row.list(report);
+        self.row.totals = content.encode_to_vec();
+        writes.put(Table::Members, self.key, &self.row);
+    }
+}
+
+/// The totals of one call.
+pub(super) struct CallTotalsRow {
+    row: CallRow,
     totals: CallTotals,
 }
 
@@ -92,22 +135,9 @@ impl CallTotalsRow {
         scope: &[u8],
         first: EntryIndex,
     ) -> Result<Self, StoreFault> {
-        let key = sets::call_totals(scope, first);
-        let row: CallsRow = writes.read(Table::Members, &key)?.unwrap_or_default();
-
-        // Only some nodes may have swept a row whose reports are all forgotten.
-        let mut is_remembered = false;
-        for report in row.firsts() {
-            is_remembered =
-                is_remembered || intents::is_remembered(ledger, writes, tenant, report)?;
-        }
-        let row = if is_remembered {
-            row
-        } else {
-            CallsRow::default()
-        };
-        let totals = row::decode(Table::Members, &key, &row.totals)?;
-        Ok(Self { key, row, totals })
+        let (row, totals) = CallRow::open(ledger, writes, tenant, sets::call_totals(scope, first))?;
+        let totals = totals.unwrap_or_default();
+        Ok(Self { row, totals })
     }
 
     /// Returns whether a later report was blocked, and none has lifted that.
@@ -125,10 +155,10 @@ impl CallTotalsRow {
     ) -> Increase {
         let totals = &mut self.totals;
         let before = totals.counted();
-        totals.add(intent, event, Quantities::from_event(act));
+        totals.add(intent, event, act);
         let after = totals.counted();
 
-        self.write(writes, intent);
+        self.row.write(writes, intent, &self.totals);
         Increase { before, after }
     }
 
@@ -150,19 +180,13 @@ impl CallTotalsRow {
         }
 
         self.totals.set_block(block);
-        self.write(writes, report);
+        self.row.write(writes, report, &self.totals);
         block == v1::Verdict::Deny
-    }
-
-    fn write(mut self, writes: &mut WriteSet<'_>, report: EntryIndex) {
-        self.row.list(report);
-        self.row.totals = self.totals.encode_to_vec();
-        writes.put(Table::Members, self.key, &self.row);
     }
 }
 
 impl CallTotals {
-    fn counted(&self) -> Quantities {
+    pub(super) fn counted(&self) -> Quantities {
         let sums = self.runs.iter().map(|runs| runs.sum);
         let succeeded = sums
             .chain(self.succeeded)
@@ -175,7 +199,8 @@ impl CallTotals {
         succeeded.most(unsuccessful)
     }
 
-    fn add(&mut self, intent: EntryIndex, event: &v1::Event, reported: Quantities) {
+    pub(super) fn add(&mut self, intent: EntryIndex, event: &v1::Event, act: &EventSummary<'_>) {
+        let reported = Quantities::from_event(act);
         let is_success = reported.successes > 0;
         let runs_once = event.request.is_some();
         if !is_success {

@@ -73,6 +73,16 @@ impl Observation<'_> {
             self.learn(tx.writes, tx.ledger.log.version)?;
         }
 
+        // A call that its agent's user confirms runs without another report.
+        let may_run = !self.is_intent || counted.is_allowed || decision.awaits_confirmation();
+        if let Some(daily) = self.daily.take().filter(|_| may_run) {
+            if let Some(session) = &mut self.session {
+                let reserved = &mut session.counts.now.reserved_records;
+                *reserved = daily.reserved_records(*reserved);
+            }
+            daily.commit(tx.writes)?;
+        }
+
         self.count_in_session(counted, tx.ledger.log.version);
         self.remember_call(decision);
         if let Some(row) = &mut self.agent {

@@ -50,7 +50,7 @@ fn is_short_resource(resource_ref: &v1::Resource) -> bool {
     is_short(&resource_ref.tags)
 }
 
-fn is_short_access(access: &v1::DataAccess) -> bool {
+pub(super) fn is_short_access(access: &v1::DataAccess) -> bool {
     is_short(&access.document_ids) && access.resource.as_ref().is_none_or(is_short_resource)
 }
 

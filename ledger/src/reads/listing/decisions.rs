@@ -4,8 +4,9 @@ use proofline_proto::v1;
 
 use super::intents::recorded_at;
 use crate::commands::approvals::approval_digest;
+use crate::commands::approvals::groups::{Requirement, Rows};
 use crate::entry;
-use crate::ids::EntryIndex;
+use crate::ids::{EntryIndex, UnixNanos};
 use crate::storage::key;
 use crate::storage::lists::{self, ListFilter, ListKind};
 use crate::storage::row::{self, ApprovalRow, RuleSetRow, decode};
@@ -110,7 +111,7 @@ pub fn approvals(
 
     let approval = |(_, key): (u64, Vec<u8>)| match store.get(Table::Approvals, &key)? {
         Some(row) => {
-            let summary = decode::<ApprovalRow>(Table::Approvals, &key, &row)?.summary();
+            let summary = with_approvers(store, decode(Table::Approvals, &key, &row)?)?;
             let (_, event) = recorded_at(store, EntryIndex(summary.intent_index))?;
             let intent = match event.body {
                 Some(v1::event::Body::ActionIntent(intent)) => Some(intent),
@@ -128,6 +129,35 @@ pub fn approvals(
     };
 
     found.into_iter().map(approval).collect()
+}
+
+/// Says who must still approve a request. An unused approval from before a change of its rules'
+/// approvers is listed as withdrawn by that change.
+fn with_approvers(store: &impl Store, row: ApprovalRow) -> Result<v1::Approval, StoreFault> {
+    let rows = Rows::Stored(store);
+    let requirement = Requirement::load(&rows, &row.rules)?;
+
+    if row.verdict() == v1::Verdict::Unspecified && !requirement.quorums.is_empty() {
+        // The reader has the time, and each approver their expiry.
+        let approvers = requirement.valid_approvers(&rows, &row, UnixNanos(0))?;
+        return Ok(v1::Approval {
+            still_needed: v1::ApproverQuorum::remaining(&requirement.quorums, &approvers),
+            approvers,
+            ..row.summary()
+        });
+    }
+
+    let is_void = row.verdict() == v1::Verdict::Allow
+        && row.used_by.is_none()
+        && row.resolved_index < requirement.changed_index;
+    let withdrawn_by = row
+        .withdrawn_by
+        .or(is_void.then_some(requirement.changed_index));
+    Ok(ApprovalRow {
+        withdrawn_by,
+        ..row
+    }
+    .summary())
 }
 
 /// Returns who signed the command in an entry. `None` for index 0, which stands for no entry, for
@@ -237,6 +267,8 @@ impl ApprovalRow {
             withdrawal: None,
             confirmation: self.is_confirmation,
             scope_until_unix_ns: self.scope_until_unix_ns,
+            approvers: self.approvers,
+            still_needed: Vec::new(),
         }
     }
 }

@@ -10,6 +10,7 @@ use std::{collections::HashSet, sync::LazyLock};
 use proofline_ledger::{ContentHash, TreeHash as _};
 use proofline_privacy::{Redactor, has_address};
 use proofline_proto::{
+    packed,
     peer::{CheckedBatch, WithheldEvent},
     v1, wire,
 };
@@ -58,9 +59,18 @@ fn private_field<'a>(event: &'a [u8], harmless: &mut HashSet<&'a [u8]>) -> Optio
             return false;
         }
 
-        let text = String::from_utf8_lossy(bytes);
-        let is_private = has_address(&text) || REDACTOR.has_secret(&text);
+        let is_private = is_private(bytes);
         harmless.extend((!is_private).then_some(bytes));
         is_private
     })
+    .or_else(|| {
+        let is_private = &mut |_: &str, bytes: &[u8]| is_private(bytes);
+        let field = wire::find_text("ActionOutcome", &packed::inflated(event)?, is_private)?;
+        Some(format!("action_outcome.{field}"))
+    })
+}
+
+fn is_private(bytes: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(bytes);
+    has_address(&text) || REDACTOR.has_secret(&text)
 }

@@ -196,6 +196,7 @@ fn status_builder(refusal: &Refusal) -> StatusBuilder {
         Refusal::ApproverWithoutSubject { .. } => {
             StatusBuilder::new(PermissionDenied, Reason::ApproverWithoutSubject)
         }
+        Refusal::Approvers(_) => StatusBuilder::new(FailedPrecondition, Reason::ApproversNeeded),
         Refusal::CheckpointNotNewer { .. } => {
             StatusBuilder::new(FailedPrecondition, Reason::CheckpointNotNewer)
         }

@@ -14,6 +14,8 @@ pub struct Rule {
     pub description: String,
     /// The tenant of an exception; `None` for a rule.
     pub tenant: Option<String>,
+    /// The group that its `@approver` names, and how many of its people it needs.
+    pub quorum: Option<(String, usize)>,
     /// Its text, without comments and without spaces between tokens.
     tokens: String,
 }
@@ -52,6 +54,11 @@ pub(super) fn parse(text: &str) -> BTreeMap<String, Rule> {
                     rule.description = value;
                 } else if rule.tokens.ends_with("@tenant(") {
                     rule.tenant = Some(value);
+                } else if rule.tokens.ends_with("@approver(")
+                    && !["initiator", "second_person"].contains(&&*value)
+                {
+                    let (count, group) = value.split_once(" of ").unwrap_or(("1", &value));
+                    rule.quorum = Some((group.to_owned(), count.parse().unwrap_or(usize::MAX)));
                 } else if rule.tokens.ends_with("@asi(") {
                     let codes = value
                         .split(',')

@@ -21,6 +21,8 @@ pub(crate) enum OperatorCommand {
     #[command(
         after_help = "Examples:\n  proofline access operator register carol --public-key 3d40... --role registrar \
         --signer alice=alice.key.pem --signer bob=bob.key.pem
+  proofline access operator register erin --public-key 91aa... --group finance --person erin@example.com \\
+    --tenant acme --sign-to erin.command
   proofline access operator register dana --passkey passkey:CgRk... --fingerprint 91c2-07fe-5b3a-d418-6e0c-22a9 \\
     --page https://sign.example.com --tenant acme --person dana@example.com --sign-to dana.command",
         mut_group("PublicKeyArguments", |group| group.arg("passkey"))
@@ -34,10 +36,19 @@ pub(crate) enum OperatorCommand {
         #[arg(
             long = "role",
             value_enum,
-            required_unless_present = "passkey",
+            required_unless_present_any = ["passkey", "groups"],
             conflicts_with = "passkey"
         )]
         roles: Vec<OperatorRoleName>,
+        /// Group for which this person approves the calls whose rules name it, repeatable. It gives no
+        /// other right
+        #[arg(
+            long = "group",
+            value_name = "GROUP",
+            requires = "subject",
+            conflicts_with = "confirm_only"
+        )]
+        groups: Vec<String>,
         #[command(flatten)]
         passkey: PasskeyArguments,
         /// This person's subject in events, or their e-mail address; operators cannot approve their
@@ -88,6 +99,9 @@ pub(crate) struct PasskeyArguments {
     /// that
     #[arg(long, requires = "passkey")]
     confirm_only: bool,
+    /// Let a passkey with --group also answer other approvals, contain, and handle incidents
+    #[arg(long, requires_all = ["passkey", "groups"])]
+    responder: bool,
 }
 
 impl PasskeyArguments {
@@ -145,12 +159,13 @@ pub(super) async fn run(
             id,
             public_key,
             roles,
+            groups,
             passkey,
             subject,
             tenants,
             signing,
         } => {
-            let confirms_only = passkey.confirm_only;
+            let confirms_only = passkey.confirm_only || !(groups.is_empty() || passkey.responder);
             let action = match passkey.checked(&id)? {
                 Some(passkey) => {
                     ensure!(
@@ -169,6 +184,7 @@ pub(super) async fn run(
                         views::names::passkey_subjects(&tenants, &subject, connection)?;
                     for tenant in &mut tenants {
                         tenant.confirms_only = confirms_only;
+                        tenant.groups.clone_from(&groups);
                     }
                     Action::RegisterPasskey(v1::RegisterPasskey {
                         operator_id: id,
@@ -196,6 +212,7 @@ pub(super) async fn run(
                         public_key: public_key.load()?,
                         roles,
                         subject,
+                        groups,
                     };
                     Action::RegisterOperator(v1::RegisterOperator {
                         operator: Some(operator),
@@ -285,6 +302,7 @@ fn rows(summary: &v1::OperatorSummary) -> Vec<[String; 5]> {
     let roles: Vec<_> = operator
         .roles()
         .map(|role| role.label().to_ascii_lowercase())
+        .chain(operator.groups.iter().map(|it| format!("group:{it}")))
         .collect();
     let key: String = hex::encode(&operator.public_key).chars().take(16).collect();
     let state = match summary.revoked_at_index {
@@ -313,9 +331,12 @@ fn rows(summary: &v1::OperatorSummary) -> Vec<[String; 5]> {
         } else {
             format!("passkey for {tenants}")
         };
+        let groups = BTreeSet::from_iter(registration.tenants.iter().flat_map(|it| &it.groups));
         [
             registration.operator_id.clone(),
-            role,
+            groups
+                .iter()
+                .fold(role, |text, it| format!("{text} group:{it}")),
             subjects,
             fingerprint,
             state.clone(),

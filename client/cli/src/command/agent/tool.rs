@@ -2,10 +2,21 @@
 
 mod draft;
 
+use crate::{
+    arguments::{ToolMapArguments, unix_ns},
+    command::query_result,
+};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use proofline_proto::v1::{self, command::Action};
+use proofline_verifier::model::fold::Fate;
 use proofline_views::{self as views, Connection, describe};
+use proofline_views::{
+    Decimal,
+    calls::{self, CallFilter},
+    rules::trial::UnmappedTools,
+};
+use std::collections::BTreeMap;
 
 use crate::{
     arguments::SigningArguments,
@@ -24,6 +35,12 @@ pub(crate) enum ToolCommand {
         /// List only tools whose newest definition is not approved
         #[arg(long)]
         drifted: bool,
+        /// List the tools that ran although no activated or shipped map describes them
+        #[arg(long, conflicts_with = "drifted")]
+        unmapped: bool,
+        /// With --unmapped: count the calls from this time on (RFC 3339, a date, yesterday, 24h)
+        #[arg(long, value_name = "TIME", default_value = "30d", value_parser = unix_ns, requires = "unmapped")]
+        from: u64,
     },
     /// Draft a tool map from an MCP server's list of tools; works offline
     Draft(draft::DraftArguments),
@@ -71,7 +88,15 @@ pub(super) async fn run(
     connect: impl FnOnce() -> Result<Connection>,
 ) -> Result<CommandOutput> {
     match command {
-        ToolCommand::List { tenant, drifted } => list(&tenant, drifted, &connect()?).await,
+        ToolCommand::List {
+            tenant,
+            unmapped: true,
+            from,
+            ..
+        } => list_unmapped(&tenant, from, &connect()?).await,
+        ToolCommand::List {
+            tenant, drifted, ..
+        } => list(&tenant, drifted, &connect()?).await,
         ToolCommand::Draft(arguments) => draft::run(&arguments).await,
         ToolCommand::Pin(arguments) => {
             submit(
@@ -118,6 +143,42 @@ async fn list(tenant: &str, drifted: bool, connection: &Connection) -> Result<Co
         table(headings, list.tools.iter().map(|tool| row(tool.0.clone()))),
         list,
     ))
+}
+
+async fn list_unmapped(
+    tenant: &str,
+    from_unix_ns: u64,
+    connection: &Connection,
+) -> Result<CommandOutput> {
+    let maps = ToolMapArguments::default()
+        .load_with_activated(connection)
+        .await?;
+    let maps = maps.selection.tools.over_shipped();
+    let filter = CallFilter {
+        from_unix_ns: Some(from_unix_ns),
+        ..CallFilter::default()
+    };
+    let found = calls::query(tenant, &filter, "tools without a map", connection, || ()).await?;
+
+    let mut tools = BTreeMap::<_, Decimal>::new();
+    for row in found.calls.iter().filter(|it| it.call.fate() == Fate::Ran) {
+        let (server, name) = row.tool.rsplit_once('/').unwrap_or(("", &row.tool));
+        if !maps.describes(server, name) {
+            tools.entry(row.tool.clone()).or_default().0 += 1;
+        }
+    }
+
+    let (note, exit) = query_result::basis_of_scan(found.summary.as_ref(), &found.unserved_logs);
+    let text = table(
+        ["TOOL", "CALLS"],
+        tools
+            .iter()
+            .map(|(tool, calls)| [tool.clone(), calls.to_string()]),
+    );
+    let summary = found.summary;
+    Ok(CommandOutput::new(text, UnmappedTools { tools, summary })
+        .with_note(note)
+        .with_exit(exit))
 }
 
 fn row(tool: v1::ToolSummary) -> [String; 6] {

@@ -176,6 +176,7 @@ fn genesis(plan: GenesisPlan) -> Result<v1::Genesis> {
                 .map(|role| role.to_proto().into())
                 .collect(),
             subject: operator.subject,
+            groups: Vec::new(),
         })
     };
     let node = |node: Node| -> Result<v1::NodeKey> {

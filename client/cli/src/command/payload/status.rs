@@ -16,11 +16,38 @@ use crate::{
     output::{CommandOutput, facts, table, waiting_lines},
 };
 
+#[derive(Debug, clap::Args)]
+pub(crate) struct StatusArguments {
+    #[command(flatten)]
+    target: TargetArguments,
+    /// List what an erasure of the person would cover, and which of their records calls have named. It
+    /// reads all of the tenant's entries
+    #[arg(long, requires = "subject")]
+    list: bool,
+    /// With --list: new file for that list, with the text of the payloads that hold nobody else's records
+    #[arg(long, value_name = "FILE", requires = "list")]
+    out: Option<std::path::PathBuf>,
+    /// With --list: reason, recorded in the log with your identity
+    #[arg(long, value_name = "TEXT", default_value = "", requires = "list")]
+    reason: String,
+}
+
 pub(super) async fn run(
-    mut target: TargetArguments,
+    arguments: StatusArguments,
     connection: &Connection,
 ) -> Result<CommandOutput> {
+    let mut target = arguments.target;
     target.split_person();
+    if arguments.list {
+        return super::person::list(
+            &target.into(),
+            arguments.out.as_deref(),
+            &arguments.reason,
+            connection,
+        )
+        .await;
+    }
+
     let others = match &target.subject {
         Some(subject) => {
             under_other_issuers(&target.tenant, &target.issuer, subject, connection).await

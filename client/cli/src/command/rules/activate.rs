@@ -12,7 +12,10 @@ use proofline_proto::{
 use proofline_verifier::escape;
 use proofline_views::{self as views, Connection, rules::changes::RuleChanges};
 
-use super::{addresses, bundle, dead_rules, exception, pack, simulate, warnings};
+use super::{
+    addresses, bundle, dead_rules, exception, pack, simulate, trial::Policy, unknown_names,
+    warnings,
+};
 use crate::{
     arguments::SigningArguments,
     command::signing::{Submission, rule_changes_text, sign_and_submit},
@@ -70,11 +73,8 @@ pub(super) async fn run(
     let active_set = active.parse()?;
     let active_maps = active.bundled_maps();
     let set = arguments.rules.applied_to(active_set.as_ref(), loaded)?;
-    if !arguments.no_tools && (arguments.rules.keeps_active() || maps.is_empty()) {
-        maps = bundle::extend(active_maps.clone(), maps);
-    }
-    if !arguments.no_tools && Feature::MapsInForce.is_in(active.apply_version) {
-        maps = bundle::add_needed(maps, &arguments.rules.rules)?;
+    if !arguments.no_tools {
+        maps = bundle::candidates(maps, &arguments.rules, &active)?;
     }
     addresses::refuse(&set, active_set.as_ref(), Some(connection))?;
 
@@ -108,7 +108,12 @@ pub(super) async fn run(
         bail!("access tokens need apply version 4: run `proofline cluster upgrade`");
     }
 
-    err!("{}", dead_rules::warnings(&set, &bundle::combined(&maps)));
+    let combined = bundle::combined(&maps);
+    err!("{}", dead_rules::warnings(&set, &combined));
+    err!(
+        "{}",
+        unknown_names::warnings(&set, &combined, Some(connection)).await
+    );
 
     let unmapped = bundle::lost_tools(&active_maps, &maps);
     let (shared, exceptions) = if Feature::TenantExceptions.is_in(active.apply_version) {
@@ -125,7 +130,7 @@ pub(super) async fn run(
     let keeps_shared = only_exceptions && shared.trim_end() == active.rules.trim_end();
 
     let (rules, mut bundle) = if Feature::RuleBundles.is_in(active.apply_version) {
-        bundle::pack(&shared, maps)?
+        bundle::pack(&shared, maps.clone())?
     } else if !maps.is_empty() {
         bail!(
             "tool maps in the log need apply version 3: omit --tools, or run `proofline cluster \
@@ -142,9 +147,12 @@ pub(super) async fn run(
     let (report, found) = match &arguments.simulation {
         Some(file) => (simulate::report_digest(file, &set, connection)?, None),
         None => {
-            let found =
-                simulate::simulate(&set, arguments.from.map(|from| (from, None)), connection)
-                    .await?;
+            let window = arguments.from.map(|from| (from, None));
+            let in_force = Policy {
+                rules: active_set.as_ref(),
+                maps: &active_maps,
+            };
+            let found = simulate::simulate(&set, &maps, in_force, window, connection).await?;
             // The signer sees the result first.
             err!("{}", simulate::text(&found, arguments.out.as_deref())?);
             if let Some(cedar) = arguments.rules.exception.to_cedar()? {
@@ -157,7 +165,7 @@ pub(super) async fn run(
     err!("{}", rule_changes_text(&changes));
     if changes.tool_maps.removed.is_empty() && !unmapped.is_empty() {
         errln!(
-            "warning: these tools lose their map or their amount: {}",
+            "warning: these tools lose their map, their amount or their number of records: {}",
             escape(&unmapped.join(", "))
         );
     }

@@ -1,11 +1,14 @@
 //! Builds the bundle of an activation: its tool maps, and its rules if they are long.
 
+use super::pack::Selection;
+use proofline_proto::feature::Feature;
+use proofline_views::rules::ActivatedRules;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use proofline_ledger::{BundleFile, limits::BUNDLE_PART_BYTES_MAX, pack_bundle};
 use proofline_proto::v1::{self, command::Action};
-use proofline_tools::ToolMap;
+use proofline_tools::{Quantity, ToolMap};
 use proofline_views::Connection;
 
 use crate::{arguments::SigningArguments, command::signing::sign_and_submit};
@@ -91,7 +94,7 @@ pub(super) fn add_needed(maps: Vec<BundleFile>, packs: &[PathBuf]) -> Result<Vec
 
     if has_pack("airline")
         && !has_map(AIRLINE_MAP)
-        && !combined(&maps).gives_amount(Some("book_reservation"))
+        && !combined(&maps).gives(Some("book_reservation"), Quantity::PaidAmount)
     {
         needed.push(BundleFile {
             name: format!("{AIRLINE_MAP}.toml"),
@@ -130,17 +133,43 @@ pub(super) fn combined(maps: &[BundleFile]) -> ToolMap {
         .fold(ToolMap::default(), ToolMap::with)
 }
 
-/// Returns the tools that the old maps describe and the new ones do not, or no longer give an amount.
+/// Returns the tools that the old maps describe and the new ones do not, or no longer give a quantity.
 pub(super) fn lost_tools(old: &[BundleFile], new: &[BundleFile]) -> Vec<String> {
     let (old, new) = (combined(old), combined(new));
-    let is_lost = |tool: &&str| {
-        new.tool_names().all(|kept| kept != *tool)
-            || (old.gives_amount(Some(tool)) && !new.gives_amount(Some(tool)))
+    let is_lost = |(server, tool): &(&str, &str)| {
+        let loses = |quantity| old.gives(Some(tool), quantity) && !new.gives(Some(tool), quantity);
+        !new.describes(server, tool)
+            || [Quantity::PaidAmount, Quantity::Amount, Quantity::Records]
+                .into_iter()
+                .any(loses)
     };
-    old.tool_names()
+    old.tools()
         .filter(is_lost)
-        .map(str::to_owned)
+        .map(|(_, tool)| tool.to_owned())
         .collect()
+}
+
+/// Returns whether a file is a map of the user's own.
+pub(super) fn is_own(file: &BundleFile) -> bool {
+    file.tool_maps
+        .iter()
+        .any(|name| ToolMap::shipped_files(name).is_none())
+}
+
+/// Returns the maps that are in force after an activation of some rules with `given` ones.
+pub(super) fn candidates(
+    given: Vec<BundleFile>,
+    rules: &Selection,
+    active: &ActivatedRules,
+) -> Result<Vec<BundleFile>> {
+    let mut maps = given;
+    if rules.keeps_active() || maps.is_empty() {
+        maps = extend(active.bundled_maps(), maps);
+    }
+    if Feature::MapsInForce.is_in(active.apply_version) {
+        maps = add_needed(maps, &rules.rules)?;
+    }
+    Ok(maps)
 }
 
 /// Returns whether any of the maps gives a tool an access token.

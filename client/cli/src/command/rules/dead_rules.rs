@@ -4,18 +4,31 @@
 //! Conditions are evaluated with some facts fixed and the others unknown. A rule is reported only if
 //! it is false whatever the unknown ones are.
 
-use std::{cell::LazyCell, collections::BTreeMap};
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use proofline_ledger::{Consequence, Rule, RuleSet};
 use proofline_proto::v1::ActionVerb;
-use proofline_tools::ToolMap;
-use proofline_verifier::escape;
+use proofline_tools::{Quantity, ToolMap};
+use proofline_verifier::{escape, model::Currency};
+use proofline_views::calls::money;
 use serde_json::{Value, json};
 
 use super::pack;
 
 /// Stands for each text that a rule does not name. No id has this character.
 const OTHER: &str = "\0";
+
+/// The facts that are 0 unless a map finds a quantity in the call.
+const QUANTITIES: [(&str, Quantity); 5] = [
+    ("amount", Quantity::Amount),
+    ("agent_amount_day", Quantity::Amount),
+    ("person_amount_day", Quantity::Amount),
+    ("resource_amount_day", Quantity::ResourceAmount),
+    ("records", Quantity::Records),
+];
 
 type KnownFacts<'a> = BTreeMap<&'a str, Value>;
 
@@ -27,13 +40,7 @@ struct Definition {
 
 /// Returns a line for each rule that cannot match, with the remedy.
 pub(super) fn warnings(set: &RuleSet, activated: &ToolMap) -> String {
-    // Hooks get their agent's map without an activation.
-    let maps = LazyCell::new(|| {
-        let shipped = ToolMap::shipped_names().filter_map(ToolMap::shipped);
-        shipped
-            .fold(ToolMap::default(), ToolMap::with)
-            .with(activated.clone())
-    });
+    let maps = LazyCell::new(|| activated.clone().over_shipped());
 
     let warning = |id: &str| {
         let (policy, actions) = set.definition(id)?;
@@ -46,10 +53,15 @@ pub(super) fn warnings(set: &RuleSet, activated: &ToolMap) -> String {
                  `proofline review unasked --fail-on`"
                     .to_owned()
             }
-            None if rule.needs_maps() => {
-                format!("matches no call that tool maps read: {}", rule.gap(&maps)?)
-            }
-            None => return None,
+            None => match rule.needs_maps().then(|| rule.gap(&maps)).flatten() {
+                Some(gap) => format!("matches no call that tool maps read: {gap}"),
+                None if rule.limits_records() && !maps.gives(None, Quantity::Records) => {
+                    "stops only the read after the one that exceeds it, because no map says how many \
+                     records a call asks for. Name that argument in `requested_records`"
+                        .to_owned()
+                }
+                None => return rule.amounts(id, activated),
+            },
         };
         Some(format!("warning: rule {id} {}\n", escape(&problem)))
     };
@@ -128,9 +140,42 @@ impl Definition {
         let has = |name| self.actions.iter().any(|(action, _)| *action == name);
         let samples = self.samples();
         !(has("tool_call") && has("spawn"))
-            || ["action", "amount"]
+            || samples.contains_key("action")
+            || QUANTITIES
                 .iter()
-                .any(|it| samples.contains_key(it))
+                .any(|(fact, _)| samples.contains_key(fact))
+    }
+
+    fn limits_records(&self) -> bool {
+        let totals = ["session_records", "person_records_day", "agent_records_day"];
+        self.actions.iter().any(|(_, is_intent)| *is_intent)
+            && self.samples().keys().any(|it| totals.contains(it))
+    }
+
+    /// Says what the limits on money are in the currencies of the maps: rules count minor units.
+    fn amounts(&self, id: &str, maps: &ToolMap) -> Option<String> {
+        let currencies = BTreeSet::from_iter(maps.currencies());
+        let mut limits = Vec::new();
+        for (fact, values) in self
+            .samples()
+            .into_iter()
+            .filter(|(fact, _)| fact.contains("amount"))
+        {
+            // Each limit is in the middle of its three samples.
+            for limit in values
+                .iter()
+                .skip(1)
+                .step_by(3)
+                .filter_map(Value::as_u64)
+                .filter(|it| *it > 0)
+            {
+                let amounts = currencies
+                    .iter()
+                    .map(|code| money(limit, Currency::parse(code)));
+                limits.extend(amounts.map(|amount| format!("`{fact}` with {amount}")));
+            }
+        }
+        (!limits.is_empty()).then(|| format!("note: rule {id} compares {}\n", limits.join(", ")))
     }
 
     /// Says what the maps lack for the rule.
@@ -152,11 +197,27 @@ impl Definition {
                     continue;
                 }
 
-                facts.extend((!maps.gives_amount(name)).then(|| ("amount", json!(0))));
-                if !self.may_hold(&facts) {
+                let lacking = QUANTITIES.iter().find(|(fact, quantity)| {
+                    // A result may still give an outcome its amount and its records.
+                    let is_given = match quantity {
+                        _ if *is_intent => maps.gives(name, *quantity),
+                        Quantity::Records => true,
+                        _ => maps.gives(name, Quantity::PaidAmount),
+                    };
+                    facts.extend((!is_given).then(|| (*fact, json!(0))));
+                    !self.may_hold(&facts)
+                });
+                if let Some((fact, quantity)) = lacking {
+                    let (what, key) = match quantity {
+                        Quantity::Records => ("a number of records", "`requested_records`"),
+                        Quantity::ResourceAmount => {
+                            ("an amount and a resource", "`amount` and `resource`")
+                        }
+                        Quantity::Amount | Quantity::PaidAmount => ("an amount", "`amount`"),
+                    };
                     amount_gap = Some(format!(
-                        "no map gives {subject} an amount, so `amount` is 0. Name its argument in a \
-                         tool map, and give that with --tools"
+                        "no map gives {subject} {what} before it runs, so `{fact}` is 0. Name the \
+                         argument under {key} in a tool map, and give that with --tools"
                     ));
                 } else if *is_intent
                     && verb_of(action).is_some_and(|verb| !maps.gives_verb(name, verb))

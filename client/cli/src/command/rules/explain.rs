@@ -4,15 +4,15 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use proofline_ledger::{Rehearsal, RuleSet, UnixNanos};
-use proofline_proto::v1::{self, Verdict, command::Action, event::Body};
+use proofline_ledger::RuleSet;
+use proofline_proto::v1::{self, Verdict, event::Body};
 use proofline_tools::{ToolMap, needs_refusal};
 use proofline_verifier::model::Currency;
 use proofline_views::{
     self as views, Connection, Proto, clock::now_ns, describe, report::rules::CallExplanation,
 };
 
-use super::pack;
+use super::{pack, rehearsal::CallRehearsal};
 use crate::{
     arguments::CallArguments,
     identity::default_tenant,
@@ -110,30 +110,6 @@ fn judge(
     arguments: &ExplainArguments,
 ) -> Result<v1::EventReceipt> {
     let example = || EXAMPLE.to_owned();
-    let mut ledger = Rehearsal::new(UnixNanos(now_ns()), set.text())?;
-    ledger.govern(Action::RegisterAgent(v1::RegisterAgent {
-        tenant_id: tenant.to_owned(),
-        agent_id: example(),
-        business_owner: example(),
-        technical_owner: example(),
-        ..Default::default()
-    }))?;
-
-    if let Some(server_id) = intent
-        .tool
-        .as_ref()
-        .map(|tool| tool.server_id.clone())
-        .filter(|id| !id.is_empty())
-    {
-        let server = v1::RegisterServer {
-            tenant_id: tenant.to_owned(),
-            server_id,
-            approved: true,
-            ..Default::default()
-        };
-        ledger.govern(Action::RegisterServer(server))?;
-    }
-
     let (issuer, subject) = views::names::split_person(&arguments.person);
     ensure!(
         !proofline_client::has_address(subject),
@@ -150,10 +126,10 @@ fn judge(
         agent_id: example(),
         ..Default::default()
     };
-    let (_, receipt) = ledger.append(&v1::Event {
+    let event = v1::Event {
         event_id: vec![1; 16],
         tenant_id: tenant.to_owned(),
-        observed_unix_ns: ledger.now().0,
+        observed_unix_ns: now_ns(),
         vantage: v1::Vantage::SelfReported.into(),
         session: Some(v1::SessionRef {
             session_id: example(),
@@ -167,7 +143,12 @@ fn judge(
         }),
         body: Some(Body::ActionIntent(intent.clone())),
         ..Default::default()
-    })?;
+    };
+
+    let maps = ToolMap::default();
+    let mut rehearsal = CallRehearsal::new(now_ns(), set.text(), &maps)?;
+    rehearsal.register(&event)?;
+    let (_, receipt) = rehearsal.ledger.append(&event)?;
 
     let reason = receipt.rejection();
     ensure!(
@@ -206,6 +187,12 @@ fn text(explanation: &CallExplanation, set: &RuleSet, currency: Option<Currency>
         ("tier", word(tool.tier().label())),
         ("egress", word(intent.egress().label())),
         ("amount", amount),
+        (
+            "records",
+            Some(intent.requested_records)
+                .filter(|it| *it > 0)
+                .map_or_else(String::new, |it| it.to_string()),
+        ),
     ];
     if let Some(outline) = &intent.outline {
         rows.insert(1, ("outline", intent.title()));

@@ -51,6 +51,18 @@ pub(super) fn is_general(id: &str) -> bool {
         .any(|(name, text)| *name != "airline" && text.contains(&annotation))
 }
 
+/// Returns whether a shipped pack has a text, such as a tag that the classifier gives by itself.
+pub(super) fn mentions(text: &str) -> bool {
+    let quoted = format!("\"{text}\"");
+    let maps = proofline_tools::ToolMap::shipped_files("claude-code")
+        .into_iter()
+        .flatten();
+    PACKS
+        .into_iter()
+        .chain(maps)
+        .any(|(_, file)| file.contains(&quoted))
+}
+
 /// The rules that a command line names.
 #[derive(Debug, Args)]
 pub(crate) struct Selection {

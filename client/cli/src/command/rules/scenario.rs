@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, path::PathBuf, str::FromStr as _};
 use anyhow::{Context as _, Result, bail};
 use jiff::Timestamp;
 use proofline_forms as form;
-use proofline_ledger::{Rehearsal, UnixNanos};
+use proofline_ledger::UnixNanos;
 use proofline_proto::v1;
 use proofline_verifier::escape;
 use proofline_views::{
@@ -15,7 +15,9 @@ use proofline_views::{
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use super::rehearsal::CallRehearsal;
 use crate::{exit::Exit, output::CommandOutput};
+use proofline_tools::{Call, ToolMap};
 
 /// Default start time of a scenario: a Monday, at noon.
 const NOON: &str = "2026-03-02T12:00:00Z";
@@ -36,6 +38,7 @@ struct ScenarioStep {
     wait_s: Option<u64>,
     command: Option<Value>,
     event: Option<Map<String, Value>>,
+    call: Option<ScenarioCall>,
     /// Name of the event, for `@name` in later ones.
     #[serde(rename = "as")]
     name: Option<String>,
@@ -45,7 +48,18 @@ struct ScenarioStep {
     findings: BTreeSet<String>,
 }
 
-pub(super) fn run(rules: &str, files: &[PathBuf]) -> Result<CommandOutput> {
+/// A call as its agent makes it.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ScenarioCall {
+    #[serde(default)]
+    server: String,
+    tool: String,
+    arguments: Value,
+    result: Option<Value>,
+}
+
+pub(super) fn run(rules: &str, maps: &ToolMap, files: &[PathBuf]) -> Result<CommandOutput> {
     let mut played = Vec::new();
     for path in files {
         let text = proofline_client::read_text(path).with_context(|| path.display().to_string())?;
@@ -58,7 +72,7 @@ pub(super) fn run(rules: &str, files: &[PathBuf]) -> Result<CommandOutput> {
             scenarios.with_context(|| format!("{} has no scenarios", path.display()))?;
         for scenario in scenarios {
             let name = format!("{}: {}", path.display(), scenario.scenario);
-            let mistakes = scenario.play(rules).with_context(|| name.clone())?;
+            let mistakes = scenario.play(rules, maps).with_context(|| name.clone())?;
             played.push(ScenarioResult { name, mistakes });
         }
     }
@@ -101,10 +115,10 @@ fn answer(played: Vec<ScenarioResult>) -> CommandOutput {
 }
 
 impl Scenario {
-    fn play(self, rules: &str) -> Result<Vec<String>> {
+    fn play(self, rules: &str, maps: &ToolMap) -> Result<Vec<String>> {
         let at = Timestamp::from_str(self.at.as_deref().unwrap_or(NOON))
             .context("\"at\" is not a time, such as 2026-03-02T02:00:00Z")?;
-        let mut ledger = Rehearsal::new(UnixNanos(u64::try_from(at.as_nanosecond())?), rules)?;
+        let mut ledger = CallRehearsal::new(u64::try_from(at.as_nanosecond())?, rules, maps)?;
 
         let mut mistakes = Vec::new();
         for (number, step) in self.steps.into_iter().enumerate() {
@@ -125,24 +139,31 @@ impl Scenario {
 impl ScenarioStep {
     fn play(
         self,
-        ledger: &mut Rehearsal,
+        rehearsal: &mut CallRehearsal<'_>,
         defaults: &Map<String, Value>,
         number: usize,
     ) -> Result<Vec<String>> {
         if let Some(seconds) = self.wait_s {
-            ledger.wait(seconds.saturating_mul(1_000_000_000));
+            rehearsal.ledger.wait(seconds.saturating_mul(1_000_000_000));
         }
         if let Some(command) = &self.command {
             let command: v1::Command = form::from_json("Command", command)?;
-            ledger.govern(command.action.context("the command names no action")?)?;
+            rehearsal
+                .ledger
+                .govern(command.action.context("the command names no action")?)?;
         }
 
-        let Some(event) = &self.event else {
+        if self.event.is_none() && self.call.is_none() {
             if self.wait_s.is_none() && self.command.is_none() {
-                bail!("a step is an event, a command or a wait");
+                bail!("a step is a call, an event, a command or a wait");
             }
             return Ok(Vec::new());
-        };
+        }
+
+        let mut json = self.call.as_ref().map_or(Value::Null, |_| call_defaults());
+        for members in [defaults].into_iter().chain(&self.event) {
+            merge(&mut json, &Value::Object(members.clone()));
+        }
 
         let times = self.repeat.unwrap_or(1).max(1);
         let mut mistakes = Vec::new();
@@ -151,8 +172,26 @@ impl ScenarioStep {
                 .name
                 .clone()
                 .unwrap_or_else(|| format!("step {number}, {time}"));
-            let event = read(defaults, event, &name, ledger.now())?;
-            let (_, receipt) = ledger.append(&event)?;
+            let mut event = read(json.clone(), &name, rehearsal.ledger.now())?;
+            let receipt = match &self.call {
+                Some(ScenarioCall {
+                    server,
+                    tool,
+                    arguments,
+                    result,
+                }) => {
+                    let call = Call {
+                        server,
+                        tool,
+                        arguments,
+                    };
+                    event.body = Some(v1::event::Body::ActionIntent(rehearsal.intent(&call)));
+                    let outcome = result.as_ref().map(|it| rehearsal.outcome(&call, it));
+                    rehearsal.register(&event)?;
+                    rehearsal.call(event, outcome)?
+                }
+                None => rehearsal.ledger.append(&event)?.1,
+            };
 
             let nothing = BTreeSet::new();
             let (verdict, findings) = if time == times {
@@ -172,16 +211,21 @@ impl ScenarioStep {
     }
 }
 
-/// Builds an event from the defaults and the step, with an id derived from its name and the current
-/// time.
-fn read(
-    defaults: &Map<String, Value>,
-    event: &Map<String, Value>,
-    name: &str,
-    now: UnixNanos,
-) -> Result<v1::Event> {
-    let mut json = Value::Object(defaults.clone());
-    merge(&mut json, &Value::Object(event.clone()));
+/// Returns the event of a call whose scenario says no more.
+fn call_defaults() -> Value {
+    serde_json::json!({
+        "tenant_id": "example",
+        "vantage": "gateway_observed",
+        "session": { "session_id": "example" },
+        "attribution": {
+            "initiator": { "kind": "human", "issuer": "https://idp.example", "subject": "example" },
+            "agent": { "agent_id": "example" },
+        },
+    })
+}
+
+/// Builds an event, with an id derived from its name, and the current time.
+fn read(mut json: Value, name: &str, now: UnixNanos) -> Result<v1::Event> {
     resolve(&mut json);
     let mut event: v1::Event = form::from_json("Event", &json)?;
     if event.event_id.is_empty() {

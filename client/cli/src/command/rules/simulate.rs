@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 
 use anyhow::{Context as _, Result, bail};
 use proofline_client::{IfExists, write_file};
-use proofline_ledger::RuleSet;
+use proofline_ledger::{BundleFile, RuleSet};
 use proofline_text::text_file::read_text_from;
 use proofline_views::describe;
 use proofline_views::{
@@ -13,7 +13,10 @@ use proofline_views::{
     rules::simulation::{SimulationReport, SimulationResult},
 };
 
-use super::{SimulateArguments, pack};
+use super::{
+    SimulateArguments, bundle, pack,
+    trial::{self, Policy},
+};
 use crate::{
     output::{CommandOutput, table},
     progress,
@@ -58,14 +61,22 @@ pub(super) async fn run(
     connection: &Connection,
 ) -> Result<CommandOutput> {
     let window = (!arguments.recent).then_some((arguments.from, arguments.to));
-    let mut set = arguments.rules.load()?;
-    if arguments.rules.keeps_active() {
-        let active = views::rules::activated(None, connection).await?.parse()?;
-        set = arguments.rules.applied_to(active.as_ref(), set)?;
-    }
+    let (loaded, given) = (
+        arguments.rules.load()?,
+        bundle::read_maps(&arguments.tools)?,
+    );
 
-    let set = pack::fit(&set, views::rules::apply_version(connection).await?)?;
-    let found = simulate(&set, window, connection).await?;
+    let active = views::rules::activated(None, connection).await?.value;
+    let (active_set, active_maps) = (active.parse()?, active.bundled_maps());
+    let set = arguments.rules.applied_to(active_set.as_ref(), loaded)?;
+    let set = pack::fit(&set, active.apply_version)?;
+    let maps = bundle::candidates(given, &arguments.rules, &active)?;
+
+    let in_force = Policy {
+        rules: active_set.as_ref(),
+        maps: &active_maps,
+    };
+    let found = simulate(&set, &maps, in_force, window, connection).await?;
     let mut text = text(&found, arguments.out.as_deref())?;
     if arguments.out.is_none() {
         text.push_str("the report was not kept: give --out FILE to use it for an activation\n");
@@ -74,9 +85,11 @@ pub(super) async fn run(
 }
 
 /// Evaluates candidate rules on the events from one entry until another or the end; without a
-/// window, on the recent events.
-pub(crate) async fn simulate(
+/// window, on the recent events. Then tries the maps on the calls among those.
+pub(super) async fn simulate(
     candidate: &RuleSet,
+    maps: &[BundleFile],
+    in_force: Policy<'_>,
     window: Option<(u64, Option<u64>)>,
     connection: &Connection,
 ) -> Result<SimulationResult> {
@@ -92,7 +105,15 @@ pub(crate) async fn simulate(
         None => views::rules::simulation::simulate_recent(candidate, connection, advance).await,
     };
     bar.finish_and_clear();
-    Ok(result?.value)
+
+    let mut result = result?.value;
+    let judged = result.report.from.parse()?..result.report.to.parse()?;
+    let candidate = Policy {
+        rules: Some(candidate),
+        maps,
+    };
+    result.maps = trial::run(in_force, candidate, judged, connection).await?;
+    Ok(result)
 }
 
 /// Describes a result, and writes its report if a file is named.
@@ -118,6 +139,7 @@ pub(super) fn text(result: &SimulationResult, out: Option<&Path>) -> Result<Stri
         ),
     });
 
+    text.extend(result.maps.as_ref().map(trial::text));
     if let Some(file) = out {
         write_file(file, result.file.as_bytes(), IfExists::Replaced)
             .with_context(|| file.display().to_string())?;

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{
     UnreadableValue,
-    mapped_call::{MappedCall, MappedIntent, fit},
+    mapped_call::{MappedCall, MappedIntent},
 };
 use crate::{
     condition::Condition,
@@ -19,6 +19,7 @@ impl MappedCall<'_> {
     /// Returns the arguments with the JSON texts parsed that the map looks at; `None` without any.
     pub(super) fn parsed_arguments(&self, map: &ToolMap) -> Option<Value> {
         let paths = self.tool.operand_paths().chain(self.tool.described_paths());
+        let paths = paths.chain(self.tool.requested_records());
         let paths = paths.chain(map.when.values().flat_map(Condition::paths));
 
         let mut parsed = None;
@@ -56,12 +57,13 @@ impl MappedCall<'_> {
 
 impl MappedIntent {
     /// Adds a second reading of the call. Where a field has room for only one, the graver stays.
-    pub(super) fn add_reading(&mut self, other: Self) {
+    pub(super) fn add_reading(&mut self, map: &ToolMap, other: Self) {
         if other.intent == self.intent {
             return;
         }
 
         let intent = &mut self.intent;
+        intent.requested_records = intent.requested_records.max(other.intent.requested_records);
         if let (Some(tool), Some(other_tool)) = (&mut intent.tool, &other.intent.tool)
             && other_tool.tier > tool.tier
         {
@@ -73,7 +75,7 @@ impl MappedIntent {
 
         let mut added = other.intent.resources;
         added.retain(|it| !intent.resources.contains(it));
-        intent.resources = fit([std::mem::take(&mut intent.resources), added].concat());
+        intent.resources = map.fit([std::mem::take(&mut intent.resources), added].concat());
 
         self.unreadable.extend(other.unreadable);
         self.unreadable.dedup();

@@ -1,6 +1,6 @@
 //! The intent and the effects of a call whose tool is in the map.
 
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::collections::BTreeSet;
 
 use proofline_format::limits::EVENT_LIST_MAX;
 use proofline_proto::{UNKNOWN_RECORDS, outline::COMMIT_PREFIX, v1};
@@ -99,6 +99,11 @@ impl MappedCall<'_> {
             Some(AmountSource::Paid { .. } | AmountSource::Refunded { .. }) | None => 0,
         };
 
+        let requested_records = self.requested_records().unwrap_or_else(|path| {
+            unreadable.push(UnreadableValue::at(path, &before));
+            0
+        });
+
         let name = [tool.server_id.as_str(), &tool.name].join("/");
         let tool_uri = format!("tool:{}", name.trim_start_matches('/'));
         let mut meaning = CallClassification::new(
@@ -190,7 +195,8 @@ impl MappedCall<'_> {
                 tier: meaning.tier.into(),
                 ..tool
             }),
-            resources: fit(meaning.resources),
+            resources: map.fit(meaning.resources),
+            requested_records,
             egress: meaning.egress.into(),
             amount_minor,
             currency: self
@@ -368,7 +374,7 @@ impl MappedCall<'_> {
     }
 
     /// `intent` supplies the resources if the arguments are not known.
-    pub(super) fn effects(&self, intent: Option<&v1::ActionIntent>) -> CallEffects {
+    pub(super) fn effects(&self, map: &ToolMap, intent: Option<&v1::ActionIntent>) -> CallEffects {
         let mut resources = Vec::new();
         for spec in &self.tool.resource {
             let mut named = self.resources(
@@ -390,9 +396,14 @@ impl MappedCall<'_> {
             first.tags.extend(self.check_tags(|_| true));
         }
 
+        let requested = || match intent {
+            Some(intent) => Some(intent.requested_records).filter(|it| *it > 0),
+            None => self.requested_records().ok(),
+        };
         let records = match &self.tool.records {
-            Some(path) => self.count_records(path),
-            None => Some(resources.len() as u64),
+            Some(path) if path.root != PathRoot::Arguments => self.count_records(path),
+            _ if self.tool.requested_records().is_some() => requested(),
+            _ => Some(resources.len() as u64),
         };
 
         let mut read = |path: &JsonPath, values: Vec<&Value>, minor_units: u64| {
@@ -449,10 +460,33 @@ impl MappedCall<'_> {
             ..Default::default()
         };
         CallEffects {
-            accesses: fit(resources).into_iter().map(access).collect(),
+            accesses: map.fit_result(resources).into_iter().map(access).collect(),
             records: records.unwrap_or(0),
             amount_minor,
         }
+    }
+
+    /// Returns the number in the arguments, or the length of their list; the path if it is unreadable.
+    /// Many tools take 0 or -1 for "all", so those are no numbers of records.
+    fn requested_records(&self) -> Result<u64, &JsonPath> {
+        let Some(path) = self.tool.requested_records() else {
+            return Ok(0);
+        };
+        if path.is_missing(&self.values) && !path.is_in_empty_list(&self.values) {
+            return self.tool.default_records.ok_or(path);
+        }
+
+        let count = |value: &Value| match value {
+            Value::Array(items) => Some(items.len() as u64),
+            number => u64::try_from(amount::minor(number, 1)?)
+                .ok()
+                .filter(|it| *it > 0),
+        };
+        let mut counts = path.values(&self.values).into_iter().map(count);
+        let total = counts.try_fold(0, |sum: u64, it| Some(sum.saturating_add(it?)));
+        total
+            .filter(|_| !path.is_ambiguous(&self.values))
+            .ok_or(path)
     }
 
     /// Returns the length of the lists at a path; `None` if it names none.
@@ -638,48 +672,4 @@ impl CountLimit {
             .count()
             > self.more_than
     }
-}
-
-/// Fits resources into an event. Those without attributes go first, and one resource stands for all
-/// that do not fit: it has their highest classification and environment, and their tags, so that
-/// rules judge every one.
-pub(super) fn fit(mut resources: Vec<v1::Resource>) -> Vec<v1::Resource> {
-    if resources.len() > EVENT_LIST_MAX {
-        resources.sort_by_key(|resource| {
-            (
-                resource.tags.is_empty(),
-                Reverse(resource.classification),
-                Reverse(resource.environment),
-            )
-        });
-        let rest = resources.split_off(EVENT_LIST_MAX - 1);
-
-        let highest = |level: fn(&v1::Resource) -> i32| rest.iter().map(level).max().unwrap_or(0);
-        let classification = highest(|resource| resource.classification);
-        let environment = highest(|resource| resource.environment);
-        let tags: BTreeSet<_> = rest
-            .iter()
-            .flat_map(|resource| &resource.tags)
-            .cloned()
-            .collect();
-        resources.push(v1::Resource {
-            uri: format!("[cut: {} more]", rest.len()),
-            system: proofline_proto::cut::SYSTEM.to_owned(),
-            classification,
-            environment,
-            tags: tags.into_iter().collect(),
-            ..Default::default()
-        });
-    }
-
-    for resource in resources
-        .iter_mut()
-        .filter(|resource| resource.tags.len() > EVENT_LIST_MAX)
-    {
-        // The names that rules look for are short, unlike those of owners.
-        resource.tags.sort_by_key(String::len);
-        resource.tags.truncate(EVENT_LIST_MAX - 1);
-        resource.tags.push(UNREADABLE.to_owned());
-    }
-    resources
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{
     argument_kinds::ArgumentReader,
-    mapped_call::{MappedCall, MappedIntent, fit},
+    mapped_call::{MappedCall, MappedIntent},
 };
 use crate::{
     arguments::visit_objects,
@@ -65,7 +65,7 @@ impl UnmappedCall<'_> {
         }
 
         settle_qualifiers(resources);
-        *resources = fit(std::mem::take(resources));
+        *resources = self.map.fit(std::mem::take(resources));
         has_command
     }
 

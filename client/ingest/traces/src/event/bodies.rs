@@ -141,7 +141,7 @@ pub(super) fn tool_call<'a>(
         name,
         ..Default::default()
     });
-    let outcome = v1::ActionOutcome {
+    let mut outcome = v1::ActionOutcome {
         intent_event_id: event_id(span, SpanPhase::Intended),
         status: status.into(),
         error_type: error_type(span),
@@ -153,6 +153,7 @@ pub(super) fn tool_call<'a>(
         currency: intent.currency.clone(),
         ..Default::default()
     };
+    outcome.pack_accesses();
 
     let mut intended = EventDraft::new(scope, SpanPhase::Intended, Body::ActionIntent(intent))
         .with(span, &[(Field::Arguments, ARGUMENTS)]);

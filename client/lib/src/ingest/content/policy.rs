@@ -201,6 +201,12 @@ impl ContentPolicy {
 
 /// Returns the owners that a tool map has named in an event's resources.
 pub fn owner_tags(event: &v1::Event) -> BTreeSet<String> {
+    let mut event = std::borrow::Cow::Borrowed(event);
+    if event.is_packed() {
+        // The ledger rejects an event that cannot be unpacked, and stores none of its content.
+        let _ = event.to_mut().unpack_accesses();
+    }
+
     let resources: Vec<_> = match &event.body {
         Some(Body::ActionIntent(intent)) => intent.resources.iter().collect(),
         Some(Body::ActionOutcome(outcome)) => outcome

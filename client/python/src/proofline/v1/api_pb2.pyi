@@ -1,3 +1,4 @@
+from proofline.v1 import approver_pb2 as _approver_pb2
 from proofline.v1 import completeness_pb2 as _completeness_pb2
 from proofline.v1 import containment_pb2 as _containment_pb2
 from proofline.v1 import event_pb2 as _event_pb2
@@ -474,7 +475,7 @@ class ListApprovalsResponse(_message.Message):
     def __init__(self, approvals: _Optional[_Iterable[_Union[Approval, _Mapping]]] = ..., next_after: _Optional[int] = ...) -> None: ...
 
 class Approval(_message.Message):
-    __slots__ = ("tenant_id", "session_id", "agent_id", "intent_index", "requester", "rules", "action_digest", "verdict", "asked_unix_ns", "expires_unix_ns", "resolved_index", "used_by_index", "withdrawn_index", "intent", "payloads", "observed_unix_ns", "over_by_index", "provenance", "resolution", "withdrawal", "confirmation", "scope_until_unix_ns")
+    __slots__ = ("tenant_id", "session_id", "agent_id", "intent_index", "requester", "rules", "action_digest", "verdict", "asked_unix_ns", "expires_unix_ns", "resolved_index", "used_by_index", "withdrawn_index", "intent", "payloads", "observed_unix_ns", "over_by_index", "provenance", "resolution", "withdrawal", "confirmation", "scope_until_unix_ns", "approvers", "still_needed")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     AGENT_ID_FIELD_NUMBER: _ClassVar[int]
@@ -497,6 +498,8 @@ class Approval(_message.Message):
     WITHDRAWAL_FIELD_NUMBER: _ClassVar[int]
     CONFIRMATION_FIELD_NUMBER: _ClassVar[int]
     SCOPE_UNTIL_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    APPROVERS_FIELD_NUMBER: _ClassVar[int]
+    STILL_NEEDED_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     session_id: str
     agent_id: str
@@ -519,7 +522,9 @@ class Approval(_message.Message):
     withdrawal: OperatorDecision
     confirmation: bool
     scope_until_unix_ns: int
-    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., intent_index: _Optional[int] = ..., requester: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., rules: _Optional[_Iterable[str]] = ..., action_digest: _Optional[bytes] = ..., verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., asked_unix_ns: _Optional[int] = ..., expires_unix_ns: _Optional[int] = ..., resolved_index: _Optional[int] = ..., used_by_index: _Optional[int] = ..., withdrawn_index: _Optional[int] = ..., intent: _Optional[_Union[_event_pb2.ActionIntent, _Mapping]] = ..., payloads: _Optional[_Iterable[_Union[_event_pb2.Commitment, _Mapping]]] = ..., observed_unix_ns: _Optional[int] = ..., over_by_index: _Optional[int] = ..., provenance: _Optional[_Union[_event_pb2.Provenance, _Mapping]] = ..., resolution: _Optional[_Union[OperatorDecision, _Mapping]] = ..., withdrawal: _Optional[_Union[OperatorDecision, _Mapping]] = ..., confirmation: bool = ..., scope_until_unix_ns: _Optional[int] = ...) -> None: ...
+    approvers: _containers.RepeatedCompositeFieldContainer[_approver_pb2.Approver]
+    still_needed: _containers.RepeatedCompositeFieldContainer[_approver_pb2.ApproverQuorum]
+    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., intent_index: _Optional[int] = ..., requester: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., rules: _Optional[_Iterable[str]] = ..., action_digest: _Optional[bytes] = ..., verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., asked_unix_ns: _Optional[int] = ..., expires_unix_ns: _Optional[int] = ..., resolved_index: _Optional[int] = ..., used_by_index: _Optional[int] = ..., withdrawn_index: _Optional[int] = ..., intent: _Optional[_Union[_event_pb2.ActionIntent, _Mapping]] = ..., payloads: _Optional[_Iterable[_Union[_event_pb2.Commitment, _Mapping]]] = ..., observed_unix_ns: _Optional[int] = ..., over_by_index: _Optional[int] = ..., provenance: _Optional[_Union[_event_pb2.Provenance, _Mapping]] = ..., resolution: _Optional[_Union[OperatorDecision, _Mapping]] = ..., withdrawal: _Optional[_Union[OperatorDecision, _Mapping]] = ..., confirmation: bool = ..., scope_until_unix_ns: _Optional[int] = ..., approvers: _Optional[_Iterable[_Union[_approver_pb2.Approver, _Mapping]]] = ..., still_needed: _Optional[_Iterable[_Union[_approver_pb2.ApproverQuorum, _Mapping]]] = ...) -> None: ...
 
 class OperatorDecision(_message.Message):
     __slots__ = ("index", "committed_unix_ns", "operator_ids", "reason")

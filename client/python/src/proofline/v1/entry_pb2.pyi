@@ -1,3 +1,4 @@
+from proofline.v1 import approver_pb2 as _approver_pb2
 from proofline.v1 import containment_pb2 as _containment_pb2
 from proofline.v1 import event_pb2 as _event_pb2
 from proofline.v1 import outlet_pb2 as _outlet_pb2
@@ -625,16 +626,18 @@ class Genesis(_message.Message):
     def __init__(self, origin: _Optional[str] = ..., apply_version: _Optional[int] = ..., log_public_key: _Optional[bytes] = ..., operators: _Optional[_Iterable[_Union[OperatorKey, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[NodeKey, _Mapping]]] = ..., grants: _Optional[_Iterable[_Union[RoleGrant, _Mapping]]] = ..., predecessor: _Optional[_Union[Predecessor, _Mapping]] = ...) -> None: ...
 
 class OperatorKey(_message.Message):
-    __slots__ = ("operator_id", "public_key", "roles", "subject")
+    __slots__ = ("operator_id", "public_key", "roles", "subject", "groups")
     OPERATOR_ID_FIELD_NUMBER: _ClassVar[int]
     PUBLIC_KEY_FIELD_NUMBER: _ClassVar[int]
     ROLES_FIELD_NUMBER: _ClassVar[int]
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
     operator_id: str
     public_key: bytes
     roles: _containers.RepeatedScalarFieldContainer[OperatorRole]
     subject: str
-    def __init__(self, operator_id: _Optional[str] = ..., public_key: _Optional[bytes] = ..., roles: _Optional[_Iterable[_Union[OperatorRole, str]]] = ..., subject: _Optional[str] = ...) -> None: ...
+    groups: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, operator_id: _Optional[str] = ..., public_key: _Optional[bytes] = ..., roles: _Optional[_Iterable[_Union[OperatorRole, str]]] = ..., subject: _Optional[str] = ..., groups: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class NodeKey(_message.Message):
     __slots__ = ("node_id", "name", "public_key")
@@ -1147,7 +1150,7 @@ class DeclarePurpose(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., purpose_id: _Optional[str] = ..., allowed_tools: _Optional[_Iterable[str]] = ..., allowed_resources: _Optional[_Iterable[str]] = ..., classification_max: _Optional[_Union[_event_pb2.Classification, str]] = ..., regions: _Optional[_Iterable[str]] = ..., expires_unix_ns: _Optional[int] = ..., description: _Optional[str] = ..., amount_max_minor: _Optional[int] = ...) -> None: ...
 
 class ResolveApproval(_message.Message):
-    __slots__ = ("tenant_id", "session_id", "intent_index", "action_digest", "verdict", "expires_unix_ns", "reason", "confirmation", "scope_until_unix_ns")
+    __slots__ = ("tenant_id", "session_id", "intent_index", "action_digest", "verdict", "expires_unix_ns", "reason", "confirmation", "scope_until_unix_ns", "approvers", "partial")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     INTENT_INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -1157,6 +1160,8 @@ class ResolveApproval(_message.Message):
     REASON_FIELD_NUMBER: _ClassVar[int]
     CONFIRMATION_FIELD_NUMBER: _ClassVar[int]
     SCOPE_UNTIL_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    APPROVERS_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     session_id: str
     intent_index: int
@@ -1166,7 +1171,9 @@ class ResolveApproval(_message.Message):
     reason: str
     confirmation: bool
     scope_until_unix_ns: int
-    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., intent_index: _Optional[int] = ..., action_digest: _Optional[bytes] = ..., verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., expires_unix_ns: _Optional[int] = ..., reason: _Optional[str] = ..., confirmation: bool = ..., scope_until_unix_ns: _Optional[int] = ...) -> None: ...
+    approvers: _containers.RepeatedCompositeFieldContainer[_approver_pb2.Approver]
+    partial: bool
+    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., intent_index: _Optional[int] = ..., action_digest: _Optional[bytes] = ..., verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., expires_unix_ns: _Optional[int] = ..., reason: _Optional[str] = ..., confirmation: bool = ..., scope_until_unix_ns: _Optional[int] = ..., approvers: _Optional[_Iterable[_Union[_approver_pb2.Approver, _Mapping]]] = ..., partial: bool = ...) -> None: ...
 
 class WithdrawApproval(_message.Message):
     __slots__ = ("tenant_id", "session_id", "intent_index", "action_digest", "reason")

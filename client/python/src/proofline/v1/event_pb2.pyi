@@ -748,7 +748,7 @@ class TargetOrigin(_message.Message):
     def __init__(self, argument: _Optional[str] = ..., origin: _Optional[_Union[ValueOrigin, str]] = ..., source_event_id: _Optional[bytes] = ...) -> None: ...
 
 class ActionOutcome(_message.Message):
-    __slots__ = ("intent_event_id", "status", "error_type", "records", "bytes_in", "bytes_out", "duration_ms", "accesses", "amount_minor", "currency", "report_digest")
+    __slots__ = ("intent_event_id", "status", "error_type", "records", "bytes_in", "bytes_out", "duration_ms", "accesses", "amount_minor", "currency", "report_digest", "packed_accesses")
     INTENT_EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
     ERROR_TYPE_FIELD_NUMBER: _ClassVar[int]
@@ -760,6 +760,7 @@ class ActionOutcome(_message.Message):
     AMOUNT_MINOR_FIELD_NUMBER: _ClassVar[int]
     CURRENCY_FIELD_NUMBER: _ClassVar[int]
     REPORT_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    PACKED_ACCESSES_FIELD_NUMBER: _ClassVar[int]
     intent_event_id: bytes
     status: OutcomeStatus
     error_type: str
@@ -771,7 +772,8 @@ class ActionOutcome(_message.Message):
     amount_minor: int
     currency: str
     report_digest: bytes
-    def __init__(self, intent_event_id: _Optional[bytes] = ..., status: _Optional[_Union[OutcomeStatus, str]] = ..., error_type: _Optional[str] = ..., records: _Optional[int] = ..., bytes_in: _Optional[int] = ..., bytes_out: _Optional[int] = ..., duration_ms: _Optional[int] = ..., accesses: _Optional[_Iterable[_Union[DataAccess, _Mapping]]] = ..., amount_minor: _Optional[int] = ..., currency: _Optional[str] = ..., report_digest: _Optional[bytes] = ...) -> None: ...
+    packed_accesses: bytes
+    def __init__(self, intent_event_id: _Optional[bytes] = ..., status: _Optional[_Union[OutcomeStatus, str]] = ..., error_type: _Optional[str] = ..., records: _Optional[int] = ..., bytes_in: _Optional[int] = ..., bytes_out: _Optional[int] = ..., duration_ms: _Optional[int] = ..., accesses: _Optional[_Iterable[_Union[DataAccess, _Mapping]]] = ..., amount_minor: _Optional[int] = ..., currency: _Optional[str] = ..., report_digest: _Optional[bytes] = ..., packed_accesses: _Optional[bytes] = ...) -> None: ...
 
 class DataAccess(_message.Message):
     __slots__ = ("resource", "verb", "records", "size_bytes", "document_ids", "status")

@@ -22,11 +22,12 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from proofline.v1 import approver_pb2 as proofline_dot_v1_dot_approver__pb2
 from proofline.v1 import containment_pb2 as proofline_dot_v1_dot_containment__pb2
 from proofline.v1 import severity_pb2 as proofline_dot_v1_dot_severity__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19proofline/v1/outlet.proto\x12\x0cproofline.v1\x1a\x1eproofline/v1/containment.proto\x1a\x1bproofline/v1/severity.proto\"\xb7\x02\n\x06Outlet\x12\x11\n\toutlet_id\x18\x01 \x01(\t\x12\x11\n\ttenant_id\x18\x02 \x01(\t\x12\x35\n\x0eshared_signals\x18\x03 \x01(\x0b\x32\x1b.proofline.v1.SharedSignalsH\x00\x12(\n\x07webhook\x18\x04 \x01(\x0b\x32\x15.proofline.v1.WebhookH\x00\x12\x13\n\x0b\x65scalate_to\x18\x05 \x01(\t\x12\x18\n\x10\x65scalate_after_s\x18\x06 \x01(\r\x12\x18\n\x10\x65scalations_only\x18\x07 \x01(\x08\x12\x11\n\tapprovals\x18\x08 \x01(\x08\x12-\n\rfindings_from\x18\t \x01(\x0e\x32\x16.proofline.v1.Severity\x12\x13\n\x0b\x63onsole_url\x18\n \x01(\tB\x06\n\x04kind\"\xf3\x01\n\rSharedSignals\x12\x0e\n\x06issuer\x18\x01 \x01(\t\x12\x10\n\x08\x61udience\x18\x02 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x03 \x01(\t\x12\x31\n\talgorithm\x18\x04 \x01(\x0e\x32\x1e.proofline.v1.SigningAlgorithm\x12\x0e\n\x06key_id\x18\x05 \x01(\t\x12/\n\x0csubject_form\x18\x06 \x01(\x0e\x32\x19.proofline.v1.SubjectForm\x12:\n\rauthorization\x18\x07 \x01(\x0e\x32#.proofline.v1.ReceiverAuthorization\"X\n\x07Webhook\x12\x10\n\x08\x65ndpoint\x18\x01 \x01(\t\x12\x0e\n\x06key_id\x18\x02 \x01(\t\x12+\n\x06\x66ormat\x18\x03 \x01(\x0e\x32\x1b.proofline.v1.WebhookFormat\"6\n\x0eRegisterOutlet\x12$\n\x06outlet\x18\x01 \x01(\x0b\x32\x14.proofline.v1.Outlet\"1\n\x0cRemoveOutlet\x12\x11\n\toutlet_id\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\"1\n\x0cResumeOutlet\x12\x11\n\toutlet_id\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\"@\n\x0cVerifyOutlet\x12\x11\n\toutlet_id\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\"\x9c\x02\n\x06Signal\x12&\n\x04kind\x18\x01 \x01(\x0e\x32\x18.proofline.v1.SignalKind\x12$\n\x06target\x18\x02 \x01(\x0b\x32\x14.proofline.v1.Target\x12\x18\n\x10principal_issuer\x18\x03 \x01(\t\x12\x19\n\x11principal_subject\x18\x04 \x01(\t\x12\x12\n\nsession_id\x18\x05 \x01(\t\x12\x10\n\x08\x61gent_id\x18\x06 \x01(\t\x12\x0f\n\x07rule_id\x18\x07 \x01(\t\x12(\n\x08severity\x18\x08 \x01(\x0e\x32\x16.proofline.v1.Severity\x12\x18\n\x10rule_description\x18\t \x01(\t\x12\x14\n\x0ctoken_issuer\x18\n \x01(\t\"\xc3\x02\n\x0eOutletDelivery\x12\x11\n\toutlet_id\x18\x01 \x01(\t\x12\x16\n\x0e\x63ontainment_id\x18\x02 \x01(\x04\x12\x13\n\x0b\x65ntry_index\x18\x03 \x01(\x04\x12\x0f\n\x07ordinal\x18\x04 \x01(\r\x12\x0b\n\x03jti\x18\x05 \x01(\t\x12,\n\x06result\x18\x06 \x01(\x0e\x32\x1c.proofline.v1.DeliveryResult\x12\x13\n\x0bhttp_status\x18\x07 \x01(\r\x12\r\n\x05\x65rror\x18\x08 \x01(\t\x12\x10\n\x08\x61ttempts\x18\t \x01(\r\x12\x1d\n\x15\x66irst_attempt_unix_ns\x18\n \x01(\x06\x12\x18\n\x10\x61nswered_unix_ns\x18\x0b \x01(\x06\x12\x0f\n\x07node_id\x18\x0c \x01(\x04\x12\x12\n\npublic_key\x18\r \x01(\x0c\x12\x11\n\tsignature\x18\x0e \x01(\x0c*o\n\x10SigningAlgorithm\x12!\n\x1dSIGNING_ALGORITHM_UNSPECIFIED\x10\x00\x12\x1b\n\x17SIGNING_ALGORITHM_RS256\x10\x01\x12\x1b\n\x17SIGNING_ALGORITHM_EDDSA\x10\x02*^\n\x0bSubjectForm\x12\x1c\n\x18SUBJECT_FORM_UNSPECIFIED\x10\x00\x12\x17\n\x13SUBJECT_FORM_SIMPLE\x10\x01\x12\x18\n\x14SUBJECT_FORM_COMPLEX\x10\x02*\x89\x01\n\x15ReceiverAuthorization\x12&\n\"RECEIVER_AUTHORIZATION_UNSPECIFIED\x10\x00\x12\x1f\n\x1bRECEIVER_AUTHORIZATION_NONE\x10\x01\x12\'\n#RECEIVER_AUTHORIZATION_BEARER_TOKEN\x10\x02*I\n\rWebhookFormat\x12\x1e\n\x1aWEBHOOK_FORMAT_UNSPECIFIED\x10\x00\x12\x18\n\x14WEBHOOK_FORMAT_SLACK\x10\x01*x\n\x0bOutletState\x12\x1c\n\x18OUTLET_STATE_UNSPECIFIED\x10\x00\x12\x17\n\x13OUTLET_STATE_ACTIVE\x10\x01\x12\x17\n\x13OUTLET_STATE_PAUSED\x10\x02\x12\x19\n\x15OUTLET_STATE_DISABLED\x10\x03*\xce\x02\n\nSignalKind\x12\x1b\n\x17SIGNAL_KIND_UNSPECIFIED\x10\x00\x12\x1f\n\x1bSIGNAL_KIND_SESSION_REVOKED\x10\x01\x12#\n\x1fSIGNAL_KIND_TOKEN_CLAIMS_CHANGE\x10\x02\x12!\n\x1dSIGNAL_KIND_CREDENTIAL_CHANGE\x10\x03\x12\"\n\x1eSIGNAL_KIND_CONTAINMENT_CHANGE\x10\x04\x12\x1c\n\x18SIGNAL_KIND_VERIFICATION\x10\x05\x12\x1e\n\x1aSIGNAL_KIND_APPROVAL_WAITS\x10\x06\x12\x17\n\x13SIGNAL_KIND_FINDING\x10\x07\x12\x1e\n\x1aSIGNAL_KIND_STREAM_ENABLED\x10\x08\x12\x1f\n\x1bSIGNAL_KIND_PASSKEY_COMMAND\x10\t*\xca\x01\n\x0e\x44\x65liveryResult\x12\x1f\n\x1b\x44\x45LIVERY_RESULT_UNSPECIFIED\x10\x00\x12\x1d\n\x19\x44\x45LIVERY_RESULT_DELIVERED\x10\x01\x12\x1f\n\x1b\x44\x45LIVERY_RESULT_DEAD_LETTER\x10\x02\x12\x1a\n\x16\x44\x45LIVERY_RESULT_PAUSED\x10\x03\x12\x1c\n\x18\x44\x45LIVERY_RESULT_DISABLED\x10\x04\x12\x1d\n\x19\x44\x45LIVERY_RESULT_ESCALATED\x10\x05\x42\x37\n\x0cproofline.v1B\x0bOutletProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19proofline/v1/outlet.proto\x12\x0cproofline.v1\x1a\x1bproofline/v1/approver.proto\x1a\x1eproofline/v1/containment.proto\x1a\x1bproofline/v1/severity.proto\"\xb7\x02\n\x06Outlet\x12\x11\n\toutlet_id\x18\x01 \x01(\t\x12\x11\n\ttenant_id\x18\x02 \x01(\t\x12\x35\n\x0eshared_signals\x18\x03 \x01(\x0b\x32\x1b.proofline.v1.SharedSignalsH\x00\x12(\n\x07webhook\x18\x04 \x01(\x0b\x32\x15.proofline.v1.WebhookH\x00\x12\x13\n\x0b\x65scalate_to\x18\x05 \x01(\t\x12\x18\n\x10\x65scalate_after_s\x18\x06 \x01(\r\x12\x18\n\x10\x65scalations_only\x18\x07 \x01(\x08\x12\x11\n\tapprovals\x18\x08 \x01(\x08\x12-\n\rfindings_from\x18\t \x01(\x0e\x32\x16.proofline.v1.Severity\x12\x13\n\x0b\x63onsole_url\x18\n \x01(\tB\x06\n\x04kind\"\xf3\x01\n\rSharedSignals\x12\x0e\n\x06issuer\x18\x01 \x01(\t\x12\x10\n\x08\x61udience\x18\x02 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x03 \x01(\t\x12\x31\n\talgorithm\x18\x04 \x01(\x0e\x32\x1e.proofline.v1.SigningAlgorithm\x12\x0e\n\x06key_id\x18\x05 \x01(\t\x12/\n\x0csubject_form\x18\x06 \x01(\x0e\x32\x19.proofline.v1.SubjectForm\x12:\n\rauthorization\x18\x07 \x01(\x0e\x32#.proofline.v1.ReceiverAuthorization\"X\n\x07Webhook\x12\x10\n\x08\x65ndpoint\x18\x01 \x01(\t\x12\x0e\n\x06key_id\x18\x02 \x01(\t\x12+\n\x06\x66ormat\x18\x03 \x01(\x0e\x32\x1b.proofline.v1.WebhookFormat\"6\n\x0eRegisterOutlet\x12$\n\x06outlet\x18\x01 \x01(\x0b\x32\x14.proofline.v1.Outlet\"1\n\x0cRemoveOutlet\x12\x11\n\toutlet_id\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\"1\n\x0cResumeOutlet\x12\x11\n\toutlet_id\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\"@\n\x0cVerifyOutlet\x12\x11\n\toutlet_id\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\"\xd0\x02\n\x06Signal\x12&\n\x04kind\x18\x01 \x01(\x0e\x32\x18.proofline.v1.SignalKind\x12$\n\x06target\x18\x02 \x01(\x0b\x32\x14.proofline.v1.Target\x12\x18\n\x10principal_issuer\x18\x03 \x01(\t\x12\x19\n\x11principal_subject\x18\x04 \x01(\t\x12\x12\n\nsession_id\x18\x05 \x01(\t\x12\x10\n\x08\x61gent_id\x18\x06 \x01(\t\x12\x0f\n\x07rule_id\x18\x07 \x01(\t\x12(\n\x08severity\x18\x08 \x01(\x0e\x32\x16.proofline.v1.Severity\x12\x18\n\x10rule_description\x18\t \x01(\t\x12\x14\n\x0ctoken_issuer\x18\n \x01(\t\x12\x32\n\x0cstill_needed\x18\x0b \x03(\x0b\x32\x1c.proofline.v1.ApproverQuorum\"\xc3\x02\n\x0eOutletDelivery\x12\x11\n\toutlet_id\x18\x01 \x01(\t\x12\x16\n\x0e\x63ontainment_id\x18\x02 \x01(\x04\x12\x13\n\x0b\x65ntry_index\x18\x03 \x01(\x04\x12\x0f\n\x07ordinal\x18\x04 \x01(\r\x12\x0b\n\x03jti\x18\x05 \x01(\t\x12,\n\x06result\x18\x06 \x01(\x0e\x32\x1c.proofline.v1.DeliveryResult\x12\x13\n\x0bhttp_status\x18\x07 \x01(\r\x12\r\n\x05\x65rror\x18\x08 \x01(\t\x12\x10\n\x08\x61ttempts\x18\t \x01(\r\x12\x1d\n\x15\x66irst_attempt_unix_ns\x18\n \x01(\x06\x12\x18\n\x10\x61nswered_unix_ns\x18\x0b \x01(\x06\x12\x0f\n\x07node_id\x18\x0c \x01(\x04\x12\x12\n\npublic_key\x18\r \x01(\x0c\x12\x11\n\tsignature\x18\x0e \x01(\x0c*o\n\x10SigningAlgorithm\x12!\n\x1dSIGNING_ALGORITHM_UNSPECIFIED\x10\x00\x12\x1b\n\x17SIGNING_ALGORITHM_RS256\x10\x01\x12\x1b\n\x17SIGNING_ALGORITHM_EDDSA\x10\x02*^\n\x0bSubjectForm\x12\x1c\n\x18SUBJECT_FORM_UNSPECIFIED\x10\x00\x12\x17\n\x13SUBJECT_FORM_SIMPLE\x10\x01\x12\x18\n\x14SUBJECT_FORM_COMPLEX\x10\x02*\x89\x01\n\x15ReceiverAuthorization\x12&\n\"RECEIVER_AUTHORIZATION_UNSPECIFIED\x10\x00\x12\x1f\n\x1bRECEIVER_AUTHORIZATION_NONE\x10\x01\x12\'\n#RECEIVER_AUTHORIZATION_BEARER_TOKEN\x10\x02*I\n\rWebhookFormat\x12\x1e\n\x1aWEBHOOK_FORMAT_UNSPECIFIED\x10\x00\x12\x18\n\x14WEBHOOK_FORMAT_SLACK\x10\x01*x\n\x0bOutletState\x12\x1c\n\x18OUTLET_STATE_UNSPECIFIED\x10\x00\x12\x17\n\x13OUTLET_STATE_ACTIVE\x10\x01\x12\x17\n\x13OUTLET_STATE_PAUSED\x10\x02\x12\x19\n\x15OUTLET_STATE_DISABLED\x10\x03*\xce\x02\n\nSignalKind\x12\x1b\n\x17SIGNAL_KIND_UNSPECIFIED\x10\x00\x12\x1f\n\x1bSIGNAL_KIND_SESSION_REVOKED\x10\x01\x12#\n\x1fSIGNAL_KIND_TOKEN_CLAIMS_CHANGE\x10\x02\x12!\n\x1dSIGNAL_KIND_CREDENTIAL_CHANGE\x10\x03\x12\"\n\x1eSIGNAL_KIND_CONTAINMENT_CHANGE\x10\x04\x12\x1c\n\x18SIGNAL_KIND_VERIFICATION\x10\x05\x12\x1e\n\x1aSIGNAL_KIND_APPROVAL_WAITS\x10\x06\x12\x17\n\x13SIGNAL_KIND_FINDING\x10\x07\x12\x1e\n\x1aSIGNAL_KIND_STREAM_ENABLED\x10\x08\x12\x1f\n\x1bSIGNAL_KIND_PASSKEY_COMMAND\x10\t*\xca\x01\n\x0e\x44\x65liveryResult\x12\x1f\n\x1b\x44\x45LIVERY_RESULT_UNSPECIFIED\x10\x00\x12\x1d\n\x19\x44\x45LIVERY_RESULT_DELIVERED\x10\x01\x12\x1f\n\x1b\x44\x45LIVERY_RESULT_DEAD_LETTER\x10\x02\x12\x1a\n\x16\x44\x45LIVERY_RESULT_PAUSED\x10\x03\x12\x1c\n\x18\x44\x45LIVERY_RESULT_DISABLED\x10\x04\x12\x1d\n\x19\x44\x45LIVERY_RESULT_ESCALATED\x10\x05\x42\x37\n\x0cproofline.v1B\x0bOutletProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,36 +35,36 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'proofline.v1.outlet_pb2', _
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\014proofline.v1B\013OutletProtoP\001Z\030proofline/v1;prooflinev1'
-  _globals['_SIGNINGALGORITHM']._serialized_start=1591
-  _globals['_SIGNINGALGORITHM']._serialized_end=1702
-  _globals['_SUBJECTFORM']._serialized_start=1704
-  _globals['_SUBJECTFORM']._serialized_end=1798
-  _globals['_RECEIVERAUTHORIZATION']._serialized_start=1801
-  _globals['_RECEIVERAUTHORIZATION']._serialized_end=1938
-  _globals['_WEBHOOKFORMAT']._serialized_start=1940
-  _globals['_WEBHOOKFORMAT']._serialized_end=2013
-  _globals['_OUTLETSTATE']._serialized_start=2015
-  _globals['_OUTLETSTATE']._serialized_end=2135
-  _globals['_SIGNALKIND']._serialized_start=2138
-  _globals['_SIGNALKIND']._serialized_end=2472
-  _globals['_DELIVERYRESULT']._serialized_start=2475
-  _globals['_DELIVERYRESULT']._serialized_end=2677
-  _globals['_OUTLET']._serialized_start=105
-  _globals['_OUTLET']._serialized_end=416
-  _globals['_SHAREDSIGNALS']._serialized_start=419
-  _globals['_SHAREDSIGNALS']._serialized_end=662
-  _globals['_WEBHOOK']._serialized_start=664
-  _globals['_WEBHOOK']._serialized_end=752
-  _globals['_REGISTEROUTLET']._serialized_start=754
-  _globals['_REGISTEROUTLET']._serialized_end=808
-  _globals['_REMOVEOUTLET']._serialized_start=810
-  _globals['_REMOVEOUTLET']._serialized_end=859
-  _globals['_RESUMEOUTLET']._serialized_start=861
-  _globals['_RESUMEOUTLET']._serialized_end=910
-  _globals['_VERIFYOUTLET']._serialized_start=912
-  _globals['_VERIFYOUTLET']._serialized_end=976
-  _globals['_SIGNAL']._serialized_start=979
-  _globals['_SIGNAL']._serialized_end=1263
-  _globals['_OUTLETDELIVERY']._serialized_start=1266
-  _globals['_OUTLETDELIVERY']._serialized_end=1589
+  _globals['_SIGNINGALGORITHM']._serialized_start=1672
+  _globals['_SIGNINGALGORITHM']._serialized_end=1783
+  _globals['_SUBJECTFORM']._serialized_start=1785
+  _globals['_SUBJECTFORM']._serialized_end=1879
+  _globals['_RECEIVERAUTHORIZATION']._serialized_start=1882
+  _globals['_RECEIVERAUTHORIZATION']._serialized_end=2019
+  _globals['_WEBHOOKFORMAT']._serialized_start=2021
+  _globals['_WEBHOOKFORMAT']._serialized_end=2094
+  _globals['_OUTLETSTATE']._serialized_start=2096
+  _globals['_OUTLETSTATE']._serialized_end=2216
+  _globals['_SIGNALKIND']._serialized_start=2219
+  _globals['_SIGNALKIND']._serialized_end=2553
+  _globals['_DELIVERYRESULT']._serialized_start=2556
+  _globals['_DELIVERYRESULT']._serialized_end=2758
+  _globals['_OUTLET']._serialized_start=134
+  _globals['_OUTLET']._serialized_end=445
+  _globals['_SHAREDSIGNALS']._serialized_start=448
+  _globals['_SHAREDSIGNALS']._serialized_end=691
+  _globals['_WEBHOOK']._serialized_start=693
+  _globals['_WEBHOOK']._serialized_end=781
+  _globals['_REGISTEROUTLET']._serialized_start=783
+  _globals['_REGISTEROUTLET']._serialized_end=837
+  _globals['_REMOVEOUTLET']._serialized_start=839
+  _globals['_REMOVEOUTLET']._serialized_end=888
+  _globals['_RESUMEOUTLET']._serialized_start=890
+  _globals['_RESUMEOUTLET']._serialized_end=939
+  _globals['_VERIFYOUTLET']._serialized_start=941
+  _globals['_VERIFYOUTLET']._serialized_end=1005
+  _globals['_SIGNAL']._serialized_start=1008
+  _globals['_SIGNAL']._serialized_end=1344
+  _globals['_OUTLETDELIVERY']._serialized_start=1347
+  _globals['_OUTLETDELIVERY']._serialized_end=1670
 # @@protoc_insertion_point(module_scope)

@@ -1,9 +1,11 @@
+from proofline.v1 import approver_pb2 as _approver_pb2
 from proofline.v1 import containment_pb2 as _containment_pb2
 from proofline.v1 import severity_pb2 as _severity_pb2
+from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -175,7 +177,7 @@ class VerifyOutlet(_message.Message):
     def __init__(self, outlet_id: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class Signal(_message.Message):
-    __slots__ = ("kind", "target", "principal_issuer", "principal_subject", "session_id", "agent_id", "rule_id", "severity", "rule_description", "token_issuer")
+    __slots__ = ("kind", "target", "principal_issuer", "principal_subject", "session_id", "agent_id", "rule_id", "severity", "rule_description", "token_issuer", "still_needed")
     KIND_FIELD_NUMBER: _ClassVar[int]
     TARGET_FIELD_NUMBER: _ClassVar[int]
     PRINCIPAL_ISSUER_FIELD_NUMBER: _ClassVar[int]
@@ -186,6 +188,7 @@ class Signal(_message.Message):
     SEVERITY_FIELD_NUMBER: _ClassVar[int]
     RULE_DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     TOKEN_ISSUER_FIELD_NUMBER: _ClassVar[int]
+    STILL_NEEDED_FIELD_NUMBER: _ClassVar[int]
     kind: SignalKind
     target: _containment_pb2.Target
     principal_issuer: str
@@ -196,7 +199,8 @@ class Signal(_message.Message):
     severity: _severity_pb2.Severity
     rule_description: str
     token_issuer: str
-    def __init__(self, kind: _Optional[_Union[SignalKind, str]] = ..., target: _Optional[_Union[_containment_pb2.Target, _Mapping]] = ..., principal_issuer: _Optional[str] = ..., principal_subject: _Optional[str] = ..., session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., rule_id: _Optional[str] = ..., severity: _Optional[_Union[_severity_pb2.Severity, str]] = ..., rule_description: _Optional[str] = ..., token_issuer: _Optional[str] = ...) -> None: ...
+    still_needed: _containers.RepeatedCompositeFieldContainer[_approver_pb2.ApproverQuorum]
+    def __init__(self, kind: _Optional[_Union[SignalKind, str]] = ..., target: _Optional[_Union[_containment_pb2.Target, _Mapping]] = ..., principal_issuer: _Optional[str] = ..., principal_subject: _Optional[str] = ..., session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., rule_id: _Optional[str] = ..., severity: _Optional[_Union[_severity_pb2.Severity, str]] = ..., rule_description: _Optional[str] = ..., token_issuer: _Optional[str] = ..., still_needed: _Optional[_Iterable[_Union[_approver_pb2.ApproverQuorum, _Mapping]]] = ...) -> None: ...
 
 class OutletDelivery(_message.Message):
     __slots__ = ("outlet_id", "containment_id", "entry_index", "ordinal", "jti", "result", "http_status", "error", "attempts", "first_attempt_unix_ns", "answered_unix_ns", "node_id", "public_key", "signature")

@@ -26,14 +26,16 @@ class RegisterPasskey(_message.Message):
     def __init__(self, operator_id: _Optional[str] = ..., passkey: _Optional[_Union[Passkey, _Mapping]] = ..., tenants: _Optional[_Iterable[_Union[PasskeyTenant, _Mapping]]] = ...) -> None: ...
 
 class PasskeyTenant(_message.Message):
-    __slots__ = ("tenant_id", "subject", "confirms_only")
+    __slots__ = ("tenant_id", "subject", "confirms_only", "groups")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     CONFIRMS_ONLY_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     subject: str
     confirms_only: bool
-    def __init__(self, tenant_id: _Optional[str] = ..., subject: _Optional[str] = ..., confirms_only: bool = ...) -> None: ...
+    groups: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, tenant_id: _Optional[str] = ..., subject: _Optional[str] = ..., confirms_only: bool = ..., groups: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RevokePasskey(_message.Message):
     __slots__ = ("operator_id", "credential_id", "reason")

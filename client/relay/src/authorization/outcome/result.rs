@@ -247,6 +247,7 @@ impl OutcomeRecorder {
         };
         self.storage.content.privacy.filter(&mut event)?;
         let owners = owner_tags(&event);
+        event.pack_accesses();
 
         // The lane truncates it again if session and attribution take it over the limit.
         if report.is_cut || exceeded_limit(&event).is_some() {

@@ -82,7 +82,22 @@ impl AccessReview {
         end: Moment,
     ) -> Self {
         let entries = entries.into_iter();
-        let access = AgentAccess::from_entries(entries.clone(), grants);
+        Self::from_access(
+            &AgentAccess::from_entries(entries.clone(), grants),
+            entries,
+            grants,
+            end,
+        )
+    }
+
+    /// The same, given the access that the entries show.
+    pub fn from_access<'a>(
+        access: &AgentAccess,
+        entries: impl IntoIterator<Item = &'a LogEntry, IntoIter: Clone>,
+        grants: &Grants,
+        end: Moment,
+    ) -> Self {
+        let entries = entries.into_iter();
         let declared = |id: &str| match grants.declaration(id, end.index) {
             Some(_) => (id.to_owned(), PurposeDeclared::Yes),
             None => (id.to_owned(), PurposeDeclared::No),

@@ -33,6 +33,7 @@ async fn with_a_lagging_survivor() -> World {
         public_key,
         roles,
         subject: String::new(),
+        groups: Vec::new(),
     });
     world
         .command(

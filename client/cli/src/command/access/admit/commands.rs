@@ -61,6 +61,7 @@ pub(super) async fn admit(
             actions.retain(|action| !registry.has_operator(action));
         }
         for action in &mut actions {
+            registry.keep_groups(action);
             if let Action::RegisterCollector(v1::RegisterCollector {
                 no_history: no_history @ true,
                 collector_id,

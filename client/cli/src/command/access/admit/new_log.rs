@@ -162,6 +162,7 @@ pub(super) fn operator(file: &RequestFile) -> Option<v1::OperatorKey> {
         public_key: file.signing_key.clone(),
         roles: signs.iter().map(role).collect(),
         subject: subject.clone(),
+        groups: Vec::new(),
     })
 }
 

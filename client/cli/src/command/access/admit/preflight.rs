@@ -51,6 +51,21 @@ impl Registry {
         })
     }
 
+    /// Gives an operator who is admitted again their groups, which a request does not state.
+    pub(super) fn keep_groups(&self, action: &mut Action) {
+        if let Action::RegisterOperator(v1::RegisterOperator {
+            operator: Some(new),
+        }) = action
+            && let Some(known) = self
+                .operators
+                .iter()
+                .flatten()
+                .find(|it| it.operator_id == new.operator_id)
+        {
+            new.groups.clone_from(&known.groups);
+        }
+    }
+
     pub(super) fn check_action(&self, action: &Action) -> Result<()> {
         let Action::RegisterOperator(v1::RegisterOperator {
             operator: Some(new),

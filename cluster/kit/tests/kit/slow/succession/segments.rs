@@ -275,7 +275,7 @@ async fn update(kit: &Kit, backup: &Backup) -> Result<(), BackupUpdateError> {
     let (client, policy, _publishing) = (kit.client("auditor"), policy(kit), kit.keep_publishing());
     let note = client.checkpoint().await.unwrap();
     let to = policy.verify_checkpoint(&note).unwrap();
-    let updated = backup.update(&client, &policy, (&to, &note), &[], |_, _| ());
+    let updated = backup.update(&client, &policy, &to, &note, &[], |_, _| ());
     updated.await.map(drop)
 }
 

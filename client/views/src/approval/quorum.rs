@@ -1,0 +1,126 @@
+//! Completes the approval of a call whose rules name groups.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use proofline_proto::v1::{self, ApproverQuorum};
+
+use crate::{connection::Connection, registry};
+
+/// How long a partial approval waits for the others by default: almost as long as its request can.
+pub const PARTIAL_APPROVAL_LIFE: Duration = Duration::from_hours(23);
+
+/// Who will sign an approval.
+#[derive(Clone, Copy, Debug)]
+pub enum Signers<'a> {
+    /// The signing keys of these operators.
+    Keys(&'a [String]),
+    /// The passkey of the person with this subject.
+    Passkey(&'a str),
+}
+
+/// Names the groups for which the signers approve, and says whether the call needs others. The ledger
+/// checks both.
+pub async fn name_approvers(
+    answer: &mut v1::ResolveApproval,
+    request: &v1::Approval,
+    signers: Signers<'_>,
+    connection: &Connection,
+) -> Result<()> {
+    let needed = &request.still_needed;
+    if answer.verdict() != v1::Verdict::Allow || needed.is_empty() {
+        return Ok(());
+    }
+
+    let operators = registry::operators(connection).await?.value.operators;
+    for operator in &operators {
+        for approver in memberships(operator, signers, &request.tenant_id) {
+            let is_same = |other: &v1::Approver| {
+                other.group == approver.group
+                    && (other.operator_id == approver.operator_id
+                        || other.subject == approver.subject)
+            };
+            let is_new = !request
+                .approvers
+                .iter()
+                .chain(&answer.approvers)
+                .any(is_same);
+            if is_new && needed.iter().any(|it| it.group == approver.group) {
+                answer.approvers.push(approver);
+            }
+        }
+    }
+
+    ensure!(
+        !answer.approvers.is_empty(),
+        "this call still needs {}, and you are not among those, or have approved it already",
+        ApproverQuorum::describe(needed)
+    );
+    answer.partial = !ApproverQuorum::remaining(needed, &answer.approvers).is_empty();
+    Ok(())
+}
+
+/// Returns an operator once for each of their groups, if they are among the signers.
+fn memberships(
+    operator: &v1::OperatorSummary,
+    signers: Signers<'_>,
+    tenant: &str,
+) -> Vec<v1::Approver> {
+    let mut found = Vec::new();
+    let mut add = |operator_id: &str, subject: &str, groups: &[String], is_responder: bool| {
+        let groups = groups.iter().cloned().chain(is_responder.then(String::new));
+        found.extend(groups.map(|group| v1::Approver {
+            operator_id: operator_id.to_owned(),
+            subject: subject.to_owned(),
+            group,
+            ..Default::default()
+        }));
+    };
+
+    match signers {
+        Signers::Keys(ids) => {
+            for key in operator
+                .operator
+                .iter()
+                .filter(|it| ids.contains(&it.operator_id))
+            {
+                let is_responder = key.roles().any(|it| it == v1::OperatorRole::Responder);
+                add(&key.operator_id, &key.subject, &key.groups, is_responder);
+            }
+        }
+        Signers::Passkey(subject) => {
+            for passkey in &operator.passkeys {
+                let enrolments = passkey.tenants.iter();
+                for it in enrolments.filter(|it| it.tenant_id == tenant && it.subject == subject) {
+                    add(&passkey.operator_id, subject, &it.groups, !it.confirms_only);
+                }
+            }
+        }
+    }
+    found
+}
+
+/// Takes the partial approvals that have expired out of a pending request. A node lists them, because its
+/// time advances only with entries.
+pub(super) fn drop_expired(request: &mut v1::Approval, now_ns: u64) {
+    if request.verdict() != v1::Verdict::Unspecified {
+        return;
+    }
+
+    for expired in request
+        .approvers
+        .extract_if(.., |it| it.expires_unix_ns <= now_ns)
+    {
+        match request
+            .still_needed
+            .iter_mut()
+            .find(|it| it.group == expired.group)
+        {
+            Some(quorum) => quorum.count += 1,
+            None => request.still_needed.push(ApproverQuorum {
+                group: expired.group,
+                count: 1,
+            }),
+        }
+    }
+}
