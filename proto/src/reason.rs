@@ -228,7 +228,7 @@ reasons! {
     ApprovalLife = "APPROVAL_LIFE",
     /// A person cannot approve their own agent's request.
     ///
-    /// Code: PERMISSION_DENIED. Retry: no: another responder must.
+    /// Code: PERMISSION_DENIED. Retry: no: another person must.
     ApproverIsRequester = "APPROVER_IS_REQUESTER",
     /// The operator has no registered subject, so the ledger cannot tell whether the agent is their
     /// own.

@@ -54,6 +54,9 @@ pub enum RequestedIdentity {
         /// Roles of the person's signing key; empty for most people.
         #[serde(default)]
         signs: Vec<SigningRole>,
+        /// The groups for which that key approves calls.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        groups: Vec<String>,
         /// The subject by which events name the person. A person without one cannot approve.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         subject: String,
@@ -102,7 +105,7 @@ impl RequestedIdentity {
 
     /// Returns whether it has a signing key.
     pub fn signs(&self) -> bool {
-        !matches!(self, Self::Person { signs, .. } if signs.is_empty())
+        !matches!(self, Self::Person { signs, groups, .. } if signs.is_empty() && groups.is_empty())
     }
 }
 
@@ -403,6 +406,7 @@ impl JoinRequest {
                 roles,
                 tenant,
                 signs,
+                groups,
                 subject,
                 serves_at,
             } => {
@@ -413,6 +417,7 @@ impl JoinRequest {
                 let signs: Vec<_> = signs
                     .iter()
                     .map(|role| format!("{role:?}").to_lowercase())
+                    .chain(groups.iter().map(|group| format!("approver for {group}")))
                     .collect();
 
                 let signs = if signs.is_empty() {

@@ -19,9 +19,18 @@ pub struct OperatorList {
 }
 
 pub async fn operators(connection: &Connection) -> Result<WithBasis<OperatorList>> {
+    approvers("", connection).await
+}
+
+/// Lists the operators who may approve a tenant's calls, without their keys.
+pub(crate) async fn approvers(
+    tenant: &str,
+    connection: &Connection,
+) -> Result<WithBasis<OperatorList>> {
     let request = |after_operator_id| v1::ListOperatorsRequest {
         after_operator_id,
         page_size: PAGE_SIZE,
+        approving_in_tenant: tenant.to_owned(),
     };
     let operators = Proto::all(
         connection

@@ -142,7 +142,7 @@ test("a lead follows the link, reads prompt and command, and approves; the agent
 
 test("a lead cannot approve their own agent's call", async () => {
   await phone.show(await ask("pay-2", "00u-omar"));
-  await shows(phone, "another responder must approve it");
+  await shows(phone, "another person must approve it");
   const choice = phone.getByLabel("Approve this call");
   assert.ok(await choice.isDisabled());
 
@@ -220,4 +220,51 @@ test("a developer confirms her own call, and reads nothing else", async () => {
 
   await phone.show("/approvals?tenant=acme&answered=1");
   await shows(phone, "confirmed, own call");
+});
+
+test("two people of a group approve with their passkeys, and a lead outside it cannot", async () => {
+  const members = [];
+  for (const name of ["fay", "fred"]) {
+    const page = await shared.visitor(PHONE);
+    const subject = `00u-${name}`;
+    await enrol(world, page, signingPage, {
+      operator: name,
+      subject,
+      options: "--group finance",
+    });
+    members.push({ page, subject });
+  }
+  writeFileSync(
+    `${world.root}/finance.cedar`,
+    `@id("finance") @containment("require_approval") @approver("2 of finance") @severity("high")
+     forbid(principal, action in Action::"intent", resource) when { context.tool == "transfer" };`,
+  );
+  await world.sh(
+    `proofline rules activate finance.cedar --yes --reason finance ${REGISTRARS}`,
+  );
+
+  const link = await ask("pay-3", "00u-una");
+  await world.message((it) => it.text?.includes("still needs 2 of finance"));
+  await phone.show(link);
+  await phone.getByLabel("Reason").fill("known supplier");
+  await phone.getByLabel("Approve this call").check();
+  await phone.getByRole("button", { name: "Sign decision" }).click();
+  await shows(phone, "you are not among those");
+
+  for (const [number, { page, subject }] of members.entries()) {
+    assert.equal((await relay("ask/pay-3")).verdict, "require_approval");
+    await page.signIn(subject, link);
+    await shows(page, `still needs ${2 - number} of finance`);
+    await inspect(page, `team-group-${number}`);
+    assert.match(await approve(page), /as entry \d+/);
+  }
+  await world.message((it) => it.text?.includes("still needs 1 of finance"));
+  assert.equal((await relay("ask/pay-3?wait_s=60")).verdict, "allow");
+
+  await world.sh(`proofline audit --tenant acme --from 0 --out group.audit.zip
+    proofline-verify group.audit.zip --policy policy.txt --out-dir group`);
+  assert.match(
+    world.read("group/tables/approvers.csv"),
+    /"fay","00u-fay","finance".*\s+.*"fred","00u-fred","finance"/,
+  );
 });

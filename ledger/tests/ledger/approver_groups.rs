@@ -7,6 +7,7 @@ use crate::{
     deciding::{activate, replayed, with_tool},
     passkeys::{Device, enrol, verify_commands},
     succession,
+    tenant_exceptions::activate_own,
     world::*,
 };
 
@@ -382,12 +383,17 @@ fn exception_covers_a_group_only_if_it_names_it() {
         ("@waives(\"finance\")", Verdict::RequireApproval),
         ("@waives(\"legal\")", Verdict::Allow),
     ] {
-        let rules = rule("ask", "legal", r#"context.tags.contains("ask-first")"#)
-            + &format!(
-                "@id(\"exception/publish\") @risk(\"npm publish\") @tenant(\"{TENANT}\") \
+        let mut company = Company::with(&rule(
+            "ask",
+            "legal",
+            r#"context.tags.contains("ask-first")"#,
+        ));
+        let exception = format!(
+            "@id(\"exception/publish\") @risk(\"npm publish\") @tenant(\"{TENANT}\") \
                  @expires(\"2030-01-01\") {waiver} permit(principal, action, resource);"
-            );
-        assert_eq!(Company::with(&rules).ask(publish(1)).1.verdict(), verdict);
+        );
+        activate_own(&mut company.world, TENANT, &exception).unwrap();
+        assert_eq!(company.ask(publish(1)).1.verdict(), verdict);
     }
 }
 

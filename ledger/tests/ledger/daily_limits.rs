@@ -122,6 +122,10 @@ impl Company {
         let event = v1::Event {
             event_id: event_id(reporter, id),
             observed_unix_ns: self.world.now,
+            correlation: Some(v1::Correlation {
+                protocol: ["hook", "mcp"][reporter].to_owned(),
+                ..Default::default()
+            }),
             ..event
         };
         let receipt = self.reporters[reporter].append(&mut self.world, vec![event]);

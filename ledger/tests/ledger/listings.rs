@@ -141,8 +141,9 @@ fn approval_page_reads_only_returned_rows() {
     loop {
         let counted = CountingStore::new(&world.store);
         let page = listing::approvals(&counted, TENANT, ListFilter::Open, after, 8).unwrap();
+        // Three rows for each request, and one for the approvers of their rule.
         assert!(
-            counted.rows.get() <= 24 && counted.entries.get() <= 8,
+            counted.rows.get() <= 3 * 8 + 1 && counted.entries.get() <= 8,
             "{} rows",
             counted.rows.get()
         );
@@ -162,7 +163,7 @@ fn approval_page_reads_only_returned_rows() {
         listing::approvals(&counted, TENANT, ListFilter::Everything, EntryIndex(0), 100).unwrap();
     let numbers: std::collections::BTreeSet<u64> = all.iter().map(|it| it.intent_index).collect();
     assert_eq!((all.len(), numbers.len()), (60, 60), "each action once");
-    assert!(counted.rows.get() <= 180);
+    assert!(counted.rows.get() <= 3 * 60 + 1);
 }
 
 fn unresolved(

@@ -32,7 +32,7 @@ forbid(principal, action, resource) when { "a; // b" == context.tool };
     assert_eq!(
         problems(text),
         "3:1: rule built-in/mine: `@colour` is not an annotation of rules; these are id, \
-         containment, severity, on_error, asi, mode, description, with_identities\n\
+         containment, severity, on_error, asi, mode, description, with_identities, approver\n\
          3:1: rule built-in/mine: `@containment(\"explode\")` must be one of: alert, step_up, \
          require_approval, deny, suspend_session, revoke_session, revoke_credential, \
          quarantine_agent, block_server\n\

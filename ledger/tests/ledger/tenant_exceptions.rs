@@ -24,7 +24,7 @@ fn exception(name: &str, tenant: &str) -> String {
     )
 }
 
-fn activate_own(world: &mut World, tenant: &str, text: &str) -> Result<u64, Refusal> {
+pub fn activate_own(world: &mut World, tenant: &str, text: &str) -> Result<u64, Refusal> {
     let action = Action::ActivateExceptions(v1::ActivateExceptions {
         tenant_id: tenant.to_owned(),
         exceptions: text.to_owned(),

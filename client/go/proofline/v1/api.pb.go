@@ -7197,11 +7197,12 @@ func (x *CollectorSummary) GetMapExempt() bool {
 }
 
 type ListOperatorsRequest struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	AfterOperatorId string                 `protobuf:"bytes,1,opt,name=after_operator_id,json=afterOperatorId,proto3" json:"after_operator_id,omitempty"`
-	PageSize        uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	AfterOperatorId   string                 `protobuf:"bytes,1,opt,name=after_operator_id,json=afterOperatorId,proto3" json:"after_operator_id,omitempty"`
+	PageSize          uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	ApprovingInTenant string                 `protobuf:"bytes,3,opt,name=approving_in_tenant,json=approvingInTenant,proto3" json:"approving_in_tenant,omitempty"` // only those who may approve this tenant's calls, without their keys. A role for that tenant is enough
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListOperatorsRequest) Reset() {
@@ -7246,6 +7247,13 @@ func (x *ListOperatorsRequest) GetPageSize() uint32 {
 		return x.PageSize
 	}
 	return 0
+}
+
+func (x *ListOperatorsRequest) GetApprovingInTenant() string {
+	if x != nil {
+		return x.ApprovingInTenant
+	}
+	return ""
 }
 
 type ListOperatorsResponse struct {
@@ -11342,10 +11350,11 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x10revoked_at_index\x18\x03 \x01(\x04R\x0erevokedAtIndex\x12#\n" +
 	"\rprivacy_check\x18\x04 \x01(\bR\fprivacyCheck\x12\x1d\n" +
 	"\n" +
-	"map_exempt\x18\x05 \x01(\bR\tmapExempt\"_\n" +
+	"map_exempt\x18\x05 \x01(\bR\tmapExempt\"\x8f\x01\n" +
 	"\x14ListOperatorsRequest\x12*\n" +
 	"\x11after_operator_id\x18\x01 \x01(\tR\x0fafterOperatorId\x12\x1b\n" +
-	"\tpage_size\x18\x02 \x01(\rR\bpageSize\"s\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12.\n" +
+	"\x13approving_in_tenant\x18\x03 \x01(\tR\x11approvingInTenant\"s\n" +
 	"\x15ListOperatorsResponse\x12;\n" +
 	"\toperators\x18\x01 \x03(\v2\x1d.proofline.v1.OperatorSummaryR\toperators\x12\x1d\n" +
 	"\n" +

@@ -25,16 +25,17 @@ pub async fn check_approvers(
         return Ok(());
     }
 
-    let registered = match registry::operators(&connection.with_short_timeout()).await {
-        Ok(list) => list.value.operators,
-        Err(error) => {
-            connection.warn(&format!(
+    let registered =
+        match registry::approvers(&request.tenant_id, &connection.with_short_timeout()).await {
+            Ok(list) => list.value.operators,
+            Err(error) => {
+                connection.warn(&format!(
                 "note: only the ledger checks that this is not your own call; the operators are \
                  unreadable: {error}"
             ));
-            return Ok(());
-        }
-    };
+                return Ok(());
+            }
+        };
 
     // Either side may be the pseudonym, so this is called in both directions.
     let tenant = &request.tenant_id;

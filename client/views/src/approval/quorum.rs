@@ -32,7 +32,10 @@ pub async fn name_approvers(
         return Ok(());
     }
 
-    let operators = registry::operators(connection).await?.value.operators;
+    let operators = registry::approvers(&request.tenant_id, connection)
+        .await?
+        .value
+        .operators;
     for operator in &operators {
         for approver in memberships(operator, signers, &request.tenant_id) {
             let is_same = |other: &v1::Approver| {

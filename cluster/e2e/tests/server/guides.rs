@@ -9,6 +9,8 @@
 //! A `text` block on the line after an `sh` block is its output, which must be printed in that
 //! order. `...` stands for any text, and a number for any number.
 
+mod acceptance;
+
 use std::{
     collections::BTreeSet,
     env, fs,
@@ -110,6 +112,11 @@ enum Setup {
 }
 
 fn run_guide(name: &str, setup: &Setup) {
+    run_guide_after("", name, setup);
+}
+
+/// `preparation` has the commands that the guide leaves to its reader.
+fn run_guide_after(preparation: &str, name: &str, setup: &Setup) {
     let page = format!("docs/guides/{}.md", name.replace('_', "-"));
     let tutorial = read("docs/start/tour.md");
     let mut all = blocks(tutorial.split_once(PRACTICE_HEADING).unwrap().1);
@@ -129,6 +136,10 @@ fn run_guide(name: &str, setup: &Setup) {
         commands: include_str!("admitted.sh").to_owned(),
         ..Default::default()
     }));
+    all.push(ShellBlock {
+        commands: preparation.to_owned(),
+        ..Default::default()
+    });
     all.extend(own);
     run_blocks(&page, &all, &stop);
 }
@@ -233,7 +244,7 @@ macro_rules! guides {
             // A generated page only forwards a link that a release prints.
             let pages = pages.filter(|page| !read(&format!("docs/guides/{page}")).starts_with("<!-- Generated"));
             // The suites `gateways`, `frameworks` and `shell-tokens` run the examples of these.
-            let elsewhere = ["connect-a-gateway.md", "guard-a-framework.md", "shell-tokens.md"];
+            let elsewhere = ["connect-a-gateway.md", "guard-a-framework.md", "shell-tokens.md", "state-a-policy.md"];
             let pages = pages.filter(|page| !elsewhere.contains(&page.as_str()));
             assert_eq!(pages.collect::<BTreeSet<_>>(), [$(stringify!($name).replace('_', "-") + ".md"),*].into());
         }

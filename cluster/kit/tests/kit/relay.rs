@@ -24,6 +24,7 @@ mod mcp_http;
 mod observing;
 mod ordinary_input;
 mod own_files;
+mod own_policy;
 mod provenance;
 mod pushes;
 mod records;

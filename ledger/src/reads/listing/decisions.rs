@@ -1,5 +1,7 @@
 //! Reads what decides a verdict: facts, rule sets and approvals.
 
+use std::collections::{BTreeMap, btree_map::Entry};
+
 use proofline_proto::v1;
 
 use super::intents::recorded_at;
@@ -109,9 +111,17 @@ pub fn approvals(
         limit,
     )?;
 
+    let mut requirements = BTreeMap::new();
     let approval = |(_, key): (u64, Vec<u8>)| match store.get(Table::Approvals, &key)? {
         Some(row) => {
-            let summary = with_approvers(store, decode(Table::Approvals, &key, &row)?)?;
+            let row: ApprovalRow = decode(Table::Approvals, &key, &row)?;
+            let requirement = match requirements.entry(row.rules.clone()) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => {
+                    new.insert(Requirement::load(&Rows::Stored(store), &row.rules)?)
+                }
+            };
+            let summary = with_approvers(store, row, requirement)?;
             let (_, event) = recorded_at(store, EntryIndex(summary.intent_index))?;
             let intent = match event.body {
                 Some(v1::event::Body::ActionIntent(intent)) => Some(intent),
@@ -133,13 +143,14 @@ pub fn approvals(
 
 /// Says who must still approve a request. An unused approval from before a change of its rules'
 /// approvers is listed as withdrawn by that change.
-fn with_approvers(store: &impl Store, row: ApprovalRow) -> Result<v1::Approval, StoreFault> {
-    let rows = Rows::Stored(store);
-    let requirement = Requirement::load(&rows, &row.rules)?;
-
+fn with_approvers(
+    store: &impl Store,
+    row: ApprovalRow,
+    requirement: &Requirement,
+) -> Result<v1::Approval, StoreFault> {
     if row.verdict() == v1::Verdict::Unspecified && !requirement.quorums.is_empty() {
         // The reader has the time, and each approver their expiry.
-        let approvers = requirement.valid_approvers(&rows, &row, UnixNanos(0))?;
+        let approvers = requirement.valid_approvers(&Rows::Stored(store), &row, UnixNanos(0))?;
         return Ok(v1::Approval {
             still_needed: v1::ApproverQuorum::remaining(&requirement.quorums, &approvers),
             approvers,

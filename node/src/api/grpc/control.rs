@@ -183,15 +183,16 @@ impl NodeContext {
         &self,
         request: Request<ListOperatorsRequest>,
     ) -> Result<ListOperatorsResponse, Status> {
-        self.check_role(
-            &caller(&request)?,
-            Rpc::ListOperators,
-            TenantScope::Everything,
-        )?;
+        let (caller, request) = authenticate(request)?;
+        let tenant = request.approving_in_tenant;
+        if tenant.is_empty() {
+            self.check_role(&caller, Rpc::ListOperators, TenantScope::Everything)?;
+        } else {
+            self.check_tenant(&caller, Rpc::ListOperators, &tenant)?;
+        }
 
-        let request = request.into_inner();
         let limit = page(request.page_size)?;
-        let operators = self
+        let mut operators = self
             .read_applied(move |applied| {
                 listing::operators(applied, &request.after_operator_id, limit)
             })
@@ -201,6 +202,12 @@ impl NodeContext {
             let operator = last.operator.as_ref();
             operator.map_or_else(String::new, |it| it.operator_id.clone())
         });
+        if !tenant.is_empty() {
+            operators = operators
+                .into_iter()
+                .filter_map(|it| it.into_approver(&tenant))
+                .collect();
+        }
         Ok(ListOperatorsResponse {
             operators,
             next_after,

@@ -48,11 +48,11 @@ pub(super) async fn list(connection: &Connection) -> Result<CommandOutput> {
             .grants
             .iter()
             .map(|grant| format!("{} of {}", lower_case(grant.role()), grant.tenant_id));
-        let signs = holder
-            .operator
-            .iter()
-            .flat_map(|key| key.roles())
-            .map(lower_case);
+        let signs = holder.operator.iter().flat_map(|key| {
+            key.roles()
+                .map(lower_case)
+                .chain(key.groups.iter().map(|it| format!("group:{it}")))
+        });
         let passkeys = holder
             .passkeys
             .iter()

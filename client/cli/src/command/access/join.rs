@@ -50,12 +50,14 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
             roles,
             tenant,
             signs,
+            groups,
             subject,
             place,
         } => {
             let roles: Vec<Role> = match (roles.is_empty(), signs.is_empty()) {
                 (false, _) => roles.into_iter().map(Into::into).collect(),
-                (true, true) => vec![Role::Auditor],
+                (true, true) if groups.is_empty() => vec![Role::Auditor],
+                (true, true) => vec![Role::Responder],
                 (true, false) => vec![Role::Operator, Role::Auditor, Role::Responder],
             };
             let everywhere = || (!signs.is_empty()).then(|| EVERY_TENANT.to_owned());
@@ -77,6 +79,7 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
                 roles,
                 tenant,
                 signs: signs.iter().map(|role| (*role).into()).collect(),
+                groups,
                 subject,
                 serves_at: None,
             };
@@ -108,6 +111,7 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
                 roles: vec![Role::Console],
                 tenant,
                 signs: Vec::new(),
+                groups: Vec::new(),
                 subject: String::new(),
                 serves_at: None,
             };
@@ -148,6 +152,7 @@ pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
                 roles: vec![Role::Auditor],
                 tenant: EVERY_TENANT.to_owned(),
                 signs: Vec::new(),
+                groups: Vec::new(),
                 subject: String::new(),
                 serves_at: Some(host),
             };
@@ -465,7 +470,7 @@ pub(super) fn write_profile(
             collector: Some(named(Some(tenant), vantages.first())),
             operator: None,
         },
-        RequestedIdentity::Person { signs, .. } if !signs.is_empty() => ProfileIdentity {
+        RequestedIdentity::Person { .. } if answer.wants.signs() => ProfileIdentity {
             collector: None,
             operator: Some(named(None, None)),
         },

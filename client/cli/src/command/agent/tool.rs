@@ -145,6 +145,10 @@ async fn list(tenant: &str, drifted: bool, connection: &Connection) -> Result<Co
     ))
 }
 
+fn server_and_name(tool: &str) -> (&str, &str) {
+    tool.rsplit_once('/').unwrap_or(("", tool))
+}
+
 async fn list_unmapped(
     tenant: &str,
     from_unix_ns: u64,
@@ -162,7 +166,7 @@ async fn list_unmapped(
 
     let mut tools = BTreeMap::<_, Decimal>::new();
     for row in found.calls.iter().filter(|it| it.call.fate() == Fate::Ran) {
-        let (server, name) = row.tool.rsplit_once('/').unwrap_or(("", &row.tool));
+        let (server, name) = server_and_name(&row.tool);
         if !maps.describes(server, name) {
             tools.entry(row.tool.clone()).or_default().0 += 1;
         }
@@ -170,10 +174,11 @@ async fn list_unmapped(
 
     let (note, exit) = query_result::basis_of_scan(found.summary.as_ref(), &found.unserved_logs);
     let text = table(
-        ["TOOL", "CALLS"],
-        tools
-            .iter()
-            .map(|(tool, calls)| [tool.clone(), calls.to_string()]),
+        ["SERVER", "TOOL", "CALLS"],
+        tools.iter().map(|(tool, calls)| {
+            let (server, name) = server_and_name(tool);
+            [server.to_owned(), name.to_owned(), calls.to_string()]
+        }),
     );
     let summary = found.summary;
     Ok(CommandOutput::new(text, UnmappedTools { tools, summary })

@@ -267,11 +267,11 @@ pub(super) fn text(trial: &MapTrial) -> String {
         "VERDICTS THAT CHANGE",
     ];
 
-    let mut text = table(headings, trial.tools.iter().map(row));
-    text += &format!(
-        "{} read again with the maps\n",
+    let mut text = format!(
+        "that table judges the recorded facts. The next has {}, read again with the maps\n",
         describe::count(trial.calls, "call")
     );
+    text += &table(headings, trial.tools.iter().map(row));
     for (calls, why) in [
         (
             trial.without_content,

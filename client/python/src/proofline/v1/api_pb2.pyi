@@ -1273,12 +1273,14 @@ class CollectorSummary(_message.Message):
     def __init__(self, registration: _Optional[_Union[_entry_pb2.RegisterCollector, _Mapping]] = ..., valid_from_index: _Optional[int] = ..., revoked_at_index: _Optional[int] = ..., privacy_check: bool = ..., map_exempt: bool = ...) -> None: ...
 
 class ListOperatorsRequest(_message.Message):
-    __slots__ = ("after_operator_id", "page_size")
+    __slots__ = ("after_operator_id", "page_size", "approving_in_tenant")
     AFTER_OPERATOR_ID_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    APPROVING_IN_TENANT_FIELD_NUMBER: _ClassVar[int]
     after_operator_id: str
     page_size: int
-    def __init__(self, after_operator_id: _Optional[str] = ..., page_size: _Optional[int] = ...) -> None: ...
+    approving_in_tenant: str
+    def __init__(self, after_operator_id: _Optional[str] = ..., page_size: _Optional[int] = ..., approving_in_tenant: _Optional[str] = ...) -> None: ...
 
 class ListOperatorsResponse(_message.Message):
     __slots__ = ("operators", "next_after")

@@ -149,7 +149,13 @@ pub(super) fn node_key(file: &RequestFile, members: &[Member]) -> Option<v1::Nod
 
 /// Returns the operator key that a person requests.
 pub(super) fn operator(file: &RequestFile) -> Option<v1::OperatorKey> {
-    let RequestedIdentity::Person { signs, subject, .. } = &file.request.wants else {
+    let RequestedIdentity::Person {
+        signs,
+        groups,
+        subject,
+        ..
+    } = &file.request.wants
+    else {
         return None;
     };
 
@@ -157,12 +163,12 @@ pub(super) fn operator(file: &RequestFile) -> Option<v1::OperatorKey> {
         SigningRole::Registrar => v1::OperatorRole::Registrar.into(),
         SigningRole::Responder => v1::OperatorRole::Responder.into(),
     };
-    (!signs.is_empty()).then(|| v1::OperatorKey {
+    file.request.wants.signs().then(|| v1::OperatorKey {
         operator_id: file.request.name.clone(),
         public_key: file.signing_key.clone(),
         roles: signs.iter().map(role).collect(),
         subject: subject.clone(),
-        groups: Vec::new(),
+        groups: groups.clone(),
     })
 }
 

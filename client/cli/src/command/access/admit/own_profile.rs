@@ -59,6 +59,7 @@ impl OwnProfile {
             roles: Vec::new(),
             tenant: "*".to_owned(),
             signs: Vec::new(),
+            groups: Vec::new(),
             subject: String::new(),
             serves_at: None,
         };

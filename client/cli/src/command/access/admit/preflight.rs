@@ -48,14 +48,16 @@ impl Registry {
             known.operator_id == new.operator_id
                 && known.public_key == new.public_key
                 && new.roles.iter().all(|role| known.roles.contains(role))
+                && new.groups.iter().all(|group| known.groups.contains(group))
         })
     }
 
-    /// Gives an operator who is admitted again their groups, which a request does not state.
+    /// Gives an operator who is admitted again their groups, unless their request names some.
     pub(super) fn keep_groups(&self, action: &mut Action) {
         if let Action::RegisterOperator(v1::RegisterOperator {
             operator: Some(new),
         }) = action
+            && new.groups.is_empty()
             && let Some(known) = self
                 .operators
                 .iter()

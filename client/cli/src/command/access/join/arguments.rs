@@ -17,7 +17,8 @@ pub(crate) enum JoinCommand {
     #[command(after_help = "Examples:\n  \
                       proofline access join person ann --tenant acme\n  \
                       proofline access join person alice --signs registrar\n  \
-                      proofline access join person rita --signs responder --person 00u7")]
+                      proofline access join person rita --signs responder --person 00u7\n  \
+                      proofline access join person fay --group finance --person 00u8 --tenant acme")]
     Person {
         /// Your name in the ledger [default: the account's]
         #[arg(env = "USER")]
@@ -32,6 +33,10 @@ pub(crate) enum JoinCommand {
         /// Role of your signing key, which decides what you may sign, repeatable
         #[arg(long, value_enum)]
         signs: Vec<SigningRoleName>,
+        /// Group for which you approve the calls whose rules name it, repeatable. Alone, it gives your
+        /// certificate the role responder, and lets your key sign nothing else
+        #[arg(long = "group", value_name = "GROUP", requires = "subject")]
+        groups: Vec<String>,
         /// Your subject at the identity provider, as in events, or with --tenant your e-mail
         /// address: without it you cannot approve calls of agents
         #[arg(long = "person", default_value = "", hide_default_value = true)]

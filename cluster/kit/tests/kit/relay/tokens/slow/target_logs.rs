@@ -416,6 +416,23 @@ async fn run_that_only_a_target_saw_counts_throughout_a_pack() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn access_review_has_the_use_of_each_scope_and_a_targets_run() {
+    let story = imported_story().await;
+    let review = json(&story.site.kit, "review access agent-1");
+
+    let scopes = review["scopes"].as_array().unwrap();
+    let scope = |name: &str| scopes.iter().find(|it| it["scope"] == name).unwrap();
+    assert_eq!(scope("audit")["tokens"], "3", "{review}");
+    assert_eq!(scope("audit")["unused"], false);
+    assert_eq!(scope("audit")["refused"], json!({ "resource_read": "3" }));
+    assert_eq!(scope("audit")["served"]["resource_read"], "30");
+    assert_eq!(
+        column(&review["tools_used"], "name"),
+        ["drop", "read_orders"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn evidence_for_a_control_warns_that_it_omits_target_logs() {
     let story = imported_story().await;
 
