@@ -5,8 +5,7 @@ use std::fmt;
 use crate::v1;
 
 impl v1::ApproverQuorum {
-    /// Returns who is still needed after these approvals, each of which is by another person or for
-    /// another group.
+    /// Returns who is still needed after these approvals, each of which is by another person.
     pub fn remaining(required: &[Self], approvers: &[v1::Approver]) -> Vec<Self> {
         let remaining = required.iter().map(|quorum| {
             let given = approvers.iter().filter(|it| it.group == quorum.group);

@@ -41,6 +41,8 @@ def table_members(scope: Message) -> set[str]:
         names |= {"calls"} if EVENT_KIND in scope["query"]["kinds"] else set()
     if scope["layout"] >= WHOLE_CALLS_LAYOUT and "calls" in names:
         names.add("call-resources")
+    if scope["layout"] >= WHOLE_CALLS_LAYOUT and "approvals" in names:
+        names.add("approvers")
     return {f"tables/{name}.csv" for name in names}
 
 

@@ -2,7 +2,7 @@
 
 use proofline_proto::{feature::Feature, logs, v1};
 
-use crate::commands::approvals::groups::check_groups;
+use crate::commands::spec::check_groups;
 use crate::limits::{APPLY_VERSION, ORIGIN_BYTES_MAX, SIGNER_ID_BYTES_MAX};
 use crate::model::event::{is_identifier, is_key_name};
 use crate::model::refusal::Refusal;

@@ -2,7 +2,7 @@
 //!
 //! A passkey belongs to one operator id for ever, because its signatures do not cover the id.
 
-use crate::commands::approvals::groups::check_groups;
+use crate::commands::spec::check_groups;
 use proofline_proto::units::SECOND_NS;
 use proofline_proto::v1;
 use v1::command::Action;

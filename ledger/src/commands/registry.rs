@@ -2,9 +2,9 @@
 
 use proofline_proto::{feature::Feature, v1};
 
-use crate::commands::approvals::groups::check_groups;
 use crate::commands::owner::Owner::{self, NoTenant, Tenant};
 use crate::commands::passkeys;
+use crate::commands::spec::check_groups;
 use crate::commands::spec::{check_reason, commands};
 use crate::commands::token_keys;
 use crate::ids::{EntryIndex, UnixNanos};

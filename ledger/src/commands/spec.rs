@@ -1,5 +1,7 @@
 //! Command declarations: one row per command, next to the function that executes it.
 
+use crate::limits::GROUPS_MAX;
+use crate::rules::is_group_name;
 use crate::state::Tx;
 use proofline_proto::v1;
 
@@ -32,6 +34,22 @@ pub(super) struct CommandSpec<'a> {
     pub(super) version: u32,
     pub(super) owner: Owner<'a>,
     pub(super) changed: SignerChange<'a>,
+}
+
+/// Checks the groups of a key or a passkey.
+pub(crate) fn check_groups(groups: &[String], subject: &str) -> Result<(), Refusal> {
+    if groups.len() > GROUPS_MAX || !groups.iter().all(|it| is_group_name(it)) {
+        Err(Refusal::Malformed(
+            "an operator has at most 16 groups, whose names have 1 to 64 lower-case letters, digits, \
+             `-`, `_` or `.`, and are not `initiator`, `second_person` or `responder`",
+        ))
+    } else if !groups.is_empty() && subject.is_empty() {
+        Err(Refusal::Malformed(
+            "a member of a group needs a subject, so that nobody counts twice",
+        ))
+    } else {
+        Ok(())
+    }
 }
 
 /// Checks the reason of a command that must give one.

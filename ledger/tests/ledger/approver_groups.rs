@@ -212,6 +212,38 @@ fn each_rule_needs_its_own_approvers_in_any_order() {
 }
 
 #[test]
+fn member_of_two_groups_counts_for_one() {
+    let mut company = Company::with(&(refunds("finance") + &rule("any", "legal", "true")));
+    let Action::RegisterOperator(mut both) = registration(FAY) else {
+        unreachable!()
+    };
+    both.operator
+        .as_mut()
+        .unwrap()
+        .groups
+        .push("legal".to_owned());
+    company
+        .world
+        .command(&[ALICE, BOB], Action::RegisterOperator(both))
+        .unwrap();
+
+    let request = company.hold(with_tool("s", "refund"));
+    let for_legal = (FAY.0, FAY.1, FAY.2, "legal");
+    let alone = v1::ResolveApproval {
+        approvers: vec![claim(FAY), claim(for_legal)],
+        ..request.clone()
+    };
+    company
+        .sign(FAY, Action::ResolveApproval(alone))
+        .unwrap_err();
+
+    company.approve(&request, for_legal, Part::Partial).unwrap();
+    company.approve(&request, FAY, Part::Last).unwrap_err();
+    company.approve(&request, FRED, Part::Last).unwrap();
+    assert_eq!(company.verdict("refund"), Verdict::Allow);
+}
+
+#[test]
 fn member_answers_only_their_groups_calls_and_contains_nothing() {
     let rules = refunds("finance") + &rule("drop", "second_person", r#"context.tool == "drop""#);
     let mut company = Company::with(&rules);

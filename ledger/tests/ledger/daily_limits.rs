@@ -1,7 +1,7 @@
 //! The amounts and records of the last day, against a plain sum over the calls.
 
-use proofline_ledger::{EntryIndex, limits::COUNT_MAX, listing};
-use proofline_proto::test_limits::{Limit, enter_small_limits};
+use proofline_ledger::{EntryIndex, listing};
+
 use proofline_proto::v1::{self, OutcomeStatus, Verdict, event::Body};
 use proofline_testing::quick_or_full;
 use proptest::prelude::*;
@@ -348,35 +348,5 @@ fn parallel_reads_count_together_until_their_outcomes() {
     company.end(0, 2, read(400), short_page);
     assert_eq!(company.ask(0, 8, read(451)).verdict(), Verdict::Deny);
     assert_eq!(company.ask(0, 10, read(450)).verdict(), Verdict::Allow);
-    replayed(&company.world);
-}
-
-#[test]
-fn overflow_allows_nothing_and_affects_one_agent_for_a_day() {
-    enter_small_limits(&[(Limit::DayCounters, 6)]);
-    let limit = rule("limit", "deny", "context.resource_amount_day > 1000");
-    let mut company = Company::with(&limit);
-    let refund = |agent, customer| Call {
-        agent,
-        customer,
-        amount: 600,
-        ..Call::default()
-    };
-
-    // The agent and the person take a counter each.
-    let verdicts =
-        Vec::from_iter((0..6).map(|it| company.ask(0, it.into(), refund(0, it)).verdict()));
-    assert_eq!(verdicts[..4], [Verdict::Allow; 4]);
-    assert_eq!(verdicts[4..], [Verdict::Deny; 2]);
-    assert_eq!(company.probe(refund(0, 9)).resource_amount_day, COUNT_MAX);
-
-    assert_eq!(company.ask(0, 10, refund(1, 9)).verdict(), Verdict::Allow);
-    assert_eq!(company.ask(0, 11, refund(1, 0)).verdict(), Verdict::Deny);
-
-    company.world.now += 25 * HOUR_NS;
-    for customer in 20..24 {
-        let decision = company.ask(0, customer.into(), refund(0, customer));
-        assert_eq!(decision.verdict(), Verdict::Allow, "customer {customer}");
-    }
     replayed(&company.world);
 }

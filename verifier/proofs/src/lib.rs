@@ -52,6 +52,7 @@ mod payload;
 mod policy;
 mod registry;
 mod signed;
+mod signer;
 mod successor_policy;
 mod timestamp;
 mod tlog_proof;

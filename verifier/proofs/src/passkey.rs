@@ -1,7 +1,7 @@
 //! The signatures of passkeys. Written from docs/reference/formats.md, section 6.5, independently
 //! of the ledger's check.
 
-use crate::registry::Signer;
+use crate::signer::Signer;
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use p256::ecdsa::{Signature, VerifyingKey, signature::Verifier as _};
 use proofline_proto::v1::{self, command::Action};

@@ -2,7 +2,7 @@
 //! follow it.
 
 mod commands;
-mod signer;
+
 mod succession;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,6 @@ use v1::command::Action;
 use self::commands::carry_out;
 pub(crate) use self::commands::{CommandObject, command_names};
 pub use self::commands::{command_authority, command_in_words};
-pub(crate) use self::signer::Signer;
 pub use self::succession::SuccessionError;
 use crate::canonical::{CanonicalError, decode_canonical, decode_known};
 use crate::check::{Outcome, Refusal};
@@ -23,6 +22,7 @@ use crate::entry::LogEntry;
 use crate::passkey;
 use crate::policy::Policy;
 use crate::signed::{SignedError, verify_command_signature};
+use crate::signer::Signer;
 
 /// A command in the log was not validly authorized by this ledger's operators.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -115,10 +115,18 @@ impl Audit {
                 .filter(|it| !it.only_observes())
                 .flat_map(|it| &it.quorum)
             {
-                let members = request.approvers.iter().filter(|it| it.group == *group);
-                let operators = BTreeSet::from_iter(members.clone().map(|it| &it.operator_id));
-                let people = BTreeSet::from_iter(members.map(|it| &it.subject));
-                if operators.len().min(people.len()) < *needed {
+                let is_first = |it: &&proofline_proto::v1::Approver| {
+                    let first = request.approvers.iter().find(|other| {
+                        other.operator_id == it.operator_id || other.subject == it.subject
+                    });
+                    first == Some(*it)
+                };
+                let members = request
+                    .approvers
+                    .iter()
+                    .filter(is_first)
+                    .filter(|it| it.group == *group);
+                if members.count() < *needed {
                     lacking.push(format!(
                         "request {}, which needed {needed} of {group}",
                         request.intent_index

@@ -380,20 +380,6 @@ async fn answer(
         None => (),
     }
 
-    let effect = if verdict == v1::Verdict::Allow && request.still_needed.is_empty() {
-        "lets through"
-    } else if verdict == v1::Verdict::Allow {
-        "approves"
-    } else {
-        "refuses"
-    };
-    err!(
-        "{effect} {}: {}\n{}",
-        arguments.intent,
-        escape(&call_line(&request)),
-        details(&request)
-    );
-
     let mut approval = v1::ResolveApproval {
         tenant_id: request.tenant_id.clone(),
         session_id: request.session_id.clone(),
@@ -415,6 +401,18 @@ async fn answer(
         )
         .await?;
     }
+
+    let effect = match verdict {
+        v1::Verdict::Allow if approval.partial => "approves",
+        v1::Verdict::Allow => "lets through",
+        _ => "refuses",
+    };
+    err!(
+        "{effect} {}: {}\n{}",
+        arguments.intent,
+        escape(&call_line(&request)),
+        details(&request)
+    );
 
     let life = match arguments.holds_for {
         Some(minutes) => Duration::from_mins(minutes),

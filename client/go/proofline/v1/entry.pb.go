@@ -6279,7 +6279,7 @@ type ResolveApproval struct {
 	Reason           string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	Confirmation     bool                   `protobuf:"varint,8,opt,name=confirmation,proto3" json:"confirmation,omitempty"`                                      // the person that the call is made for allows it, with a passkey. It is no approval. From apply version 4
 	ScopeUntilUnixNs uint64                 `protobuf:"fixed64,9,opt,name=scope_until_unix_ns,json=scopeUntilUnixNs,proto3" json:"scope_until_unix_ns,omitempty"` // until then it also covers that person's later calls with the same agent, tool, outline and resources; at most 30 days ahead. From apply version 4
-	Approvers        []*Approver            `protobuf:"bytes,10,rep,name=approvers,proto3" json:"approvers,omitempty"`                                            // with ALLOW, if a rule names a group: each signer, once for each group that they approve for. From apply version 7
+	Approvers        []*Approver            `protobuf:"bytes,10,rep,name=approvers,proto3" json:"approvers,omitempty"`                                            // with ALLOW, if a rule names a group: each signer, with the group that they approve for. From apply version 7
 	Partial          bool                   `protobuf:"varint,11,opt,name=partial,proto3" json:"partial,omitempty"`                                               // the call needs further approvers, and stays held. From apply version 7
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache

@@ -251,11 +251,22 @@ pub(super) fn approval_needed(
 
     let findings = decision.receipt.findings.iter();
     let quorums = findings.filter_map(|it| set?.rule(&it.rule_id)?.enforced_quorum().cloned());
-    let approvers = match v1::ApproverQuorum::describe(&Vec::from_iter(quorums)) {
-        groups if groups.is_empty() => "a responder".to_owned(),
-        groups => groups,
+    let mut quorums = Vec::from_iter(quorums);
+    quorums.sort_by(|a, b| (&a.group, b.count).cmp(&(&b.group, a.count)));
+    quorums.dedup_by(|next, first| next.group == first.group);
+
+    // The tenant's options name a responder.
+    let (approvers, grant) = if quorums.is_empty() {
+        (
+            "a responder can".to_owned(),
+            grant_command(index, tenant, &tenant.grant_options),
+        )
+    } else {
+        (
+            format!("in all, {} must", v1::ApproverQuorum::describe(&quorums)),
+            grant_command(index, tenant, &[]),
+        )
     };
-    let grant = grant_command(index, tenant);
     let has_page =
         !tenant.console.is_empty() && set.is_some_and(|set| may_be_confirmed(decision, set));
     let page = || {
@@ -267,7 +278,7 @@ pub(super) fn approval_needed(
     };
 
     AuthorizationResponse {
-        message: format!("{needs}; {approvers} can grant it with `{grant}`. Then repeat the call"),
+        message: format!("{needs}; {approvers} grant it with `{grant}`. Then repeat the call"),
         wait: Some(format!("/v1/ask/{id}?wait_s=60")),
         approval: Some(index.to_string()),
         grant: Some(grant),
@@ -276,10 +287,10 @@ pub(super) fn approval_needed(
     }
 }
 
-fn grant_command(index: u64, tenant: &TenantConfig) -> String {
+fn grant_command(index: u64, tenant: &TenantConfig, more: &[String]) -> String {
     let options = ["--tenant", &tenant.id, "--reason", "reviewed"]
         .into_iter()
-        .chain(tenant.grant_options.iter().map(String::as_str));
+        .chain(more.iter().map(String::as_str));
     let options: Vec<_> = options.map(shell::quote).collect();
     format!("proofline approval grant {index} {}", options.join(" "))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use proofline_proto::v1::{self, ApproverQuorum};
 
-use crate::{connection::Connection, registry};
+use crate::{connection::Connection, json::Proto, registry};
 
 /// How long a partial approval waits for the others by default: almost as long as its request can.
 pub const PARTIAL_APPROVAL_LIFE: Duration = Duration::from_hours(23);
@@ -36,22 +36,37 @@ pub async fn name_approvers(
         .await?
         .value
         .operators;
+    let size = |group: &str| {
+        let is_member = |operator: &&Proto<v1::OperatorSummary>| {
+            let of_key = operator.operator.iter().flat_map(|it| &it.groups);
+            let enrolments = operator.passkeys.iter().flat_map(|it| &it.tenants);
+            group.is_empty()
+                || of_key
+                    .chain(enrolments.flat_map(|it| &it.groups))
+                    .any(|it| it == group)
+        };
+        operators.iter().filter(is_member).count()
+    };
+
     for operator in &operators {
-        for approver in memberships(operator, signers, &request.tenant_id) {
-            let is_same = |other: &v1::Approver| {
-                other.group == approver.group
-                    && (other.operator_id == approver.operator_id
-                        || other.subject == approver.subject)
-            };
-            let is_new = !request
-                .approvers
+        let counted = Vec::from_iter(request.approvers.iter().chain(&answer.approvers));
+        let is_new = |approver: &v1::Approver| {
+            counted
                 .iter()
-                .chain(&answer.approvers)
-                .any(is_same);
-            if is_new && needed.iter().any(|it| it.group == approver.group) {
-                answer.approvers.push(approver);
-            }
-        }
+                .all(|it| it.operator_id != approver.operator_id && it.subject != approver.subject)
+        };
+        let remaining = ApproverQuorum::remaining(needed, &answer.approvers);
+
+        // A person counts once, so for the group that has the fewest others to spare.
+        let spare = |approver: &v1::Approver| {
+            let quorum = remaining.iter().find(|it| it.group == approver.group)?;
+            Some(size(&quorum.group).saturating_sub(quorum.count as usize))
+        };
+        let candidates = memberships(operator, signers, &request.tenant_id).into_iter();
+        let chosen = candidates
+            .filter(|it| is_new(it) && spare(it).is_some())
+            .min_by_key(spare);
+        answer.approvers.extend(chosen);
     }
 
     ensure!(

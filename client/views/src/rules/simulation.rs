@@ -1,6 +1,7 @@
 //! Applies a candidate rule set to past events, and reports the findings that it would add and
 //! remove.
 
+use super::trial::{MapTrial, entries_in_ended_logs};
 use std::{collections::BTreeMap, ops::Range};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -69,7 +70,7 @@ pub struct SimulationResult {
     /// How the maps read the calls among the events. Absent if only shipped maps apply. It is not part
     /// of the report, whose rules are judged by the recorded facts.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub maps: Option<super::trial::MapTrial>,
+    pub maps: Option<MapTrial>,
 }
 
 fn as_hex<S: serde::Serializer>(digest: &blake3::Hash, serializer: S) -> Result<S::Ok, S::Error> {
@@ -220,11 +221,6 @@ pub async fn simulate_recent(
     }
 
     result(candidate, window, &checkpoint, comparison, connection)
-}
-
-pub(super) fn entries_in_ended_logs(connection: &Connection) -> Result<u64> {
-    let ended = connection.ended_logs()?;
-    Ok(ended.iter().map(|log| log.last().size.within_log().0).sum())
 }
 
 /// Returns the facts of recent events by their index, from as many nodes as it takes. A node lacks

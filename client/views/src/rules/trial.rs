@@ -21,6 +21,11 @@ use crate::{connection::Connection, json::Decimal};
 pub const ENTRIES_MAX: u64 = 20_000;
 const PURPOSE: &str = "trial of tool maps";
 
+pub(super) fn entries_in_ended_logs(connection: &Connection) -> Result<u64> {
+    let ended = connection.ended_logs()?;
+    Ok(ended.iter().map(|log| log.last().size.within_log().0).sum())
+}
+
 /// How candidate maps read the recent calls, and what candidate rules then decide.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 pub struct MapTrial {
@@ -85,7 +90,7 @@ pub async fn recent_calls(
     connection: &Connection,
 ) -> Result<Vec<RecordedCall>> {
     // Indexes jump at the end of a log, so an earlier one is read only with all that precede it.
-    let ended = super::simulation::entries_in_ended_logs(connection)?;
+    let ended = entries_in_ended_logs(connection)?;
     let first = match logs::within(window.end) {
         own if own + ended <= ENTRIES_MAX => window.start,
         own => window.start.max(window.end - own.min(ENTRIES_MAX)),

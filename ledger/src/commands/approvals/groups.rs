@@ -1,7 +1,8 @@
 //! The groups that must approve a call, and the people who count for them.
 //!
-//! Each rule that holds a call needs its own quorum; a rule without a group needs one responder. Every
-//! answer but the last is partial, and only adds its signers to the request.
+//! Each rule that holds a call needs its own quorum; a rule without a group needs one responder. A
+//! person counts for one quorum only. Every answer but the last is partial, and only adds its signers
+//! to the request.
 //!
 //! Invariant: an approval counts only if it was given after the last change to the approvers of each
 //! of its rules.
@@ -12,10 +13,10 @@ use proofline_proto::v1;
 
 use crate::commands::{passkeys, registry};
 use crate::ids::{EntryIndex, UnixNanos};
-use crate::limits::GROUPS_MAX;
+
 use crate::model::apply_error::ApplyError;
 use crate::model::refusal::{Refusal, already};
-use crate::rules::{RuleSet, is_group_name};
+use crate::rules::RuleSet;
 use crate::storage::row::{self, ApprovalRow, OperatorRow, PasskeysRow};
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
@@ -252,7 +253,7 @@ impl Requirement {
             }
 
             let names = rows.names(new, tenant)?;
-            for earlier in approvers.iter().filter(|it| it.group == new.group) {
+            for earlier in &approvers {
                 if !names.is_disjoint(&rows.names(earlier, tenant)?) {
                     return Err(already(
                         "approval of the person behind",
@@ -296,22 +297,6 @@ impl Requirement {
                 v1::ApproverQuorum::describe(needed)
             ))
         }
-    }
-}
-
-/// Checks the groups of a key or a passkey.
-pub(crate) fn check_groups(groups: &[String], subject: &str) -> Result<(), Refusal> {
-    if groups.len() > GROUPS_MAX || !groups.iter().all(|it| is_group_name(it)) {
-        Err(Refusal::Malformed(
-            "an operator has at most 16 groups, whose names have 1 to 64 lower-case letters, digits, \
-             `-`, `_` or `.`, and are not `initiator`, `second_person` or `responder`",
-        ))
-    } else if !groups.is_empty() && subject.is_empty() {
-        Err(Refusal::Malformed(
-            "a member of a group needs a subject, so that nobody counts twice",
-        ))
-    } else {
-        Ok(())
     }
 }
 

@@ -400,9 +400,11 @@ impl MappedCall<'_> {
             Some(intent) => Some(intent.requested_records).filter(|it| *it > 0),
             None => self.requested_records().ok(),
         };
+        let is_payment = self.tool.verb == v1::ActionVerb::Payment;
         let records = match &self.tool.records {
             Some(path) if path.root != PathRoot::Arguments => self.count_records(path),
             _ if self.tool.requested_records().is_some() => requested(),
+            _ if is_payment => Some(0),
             _ => Some(resources.len() as u64),
         };
 
@@ -455,7 +457,7 @@ impl MappedCall<'_> {
         let access = |resource| v1::DataAccess {
             resource: Some(resource),
             verb: self.tool.verb.into(),
-            records: records.is_some().into(),
+            records: records.is_some_and(|it| it > 0 || !is_payment).into(),
             status: v1::OutcomeStatus::Succeeded.into(),
             ..Default::default()
         };

@@ -1,8 +1,10 @@
 //! A company's own map: its trial on recorded calls, long lists, and a customer's access request.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
-use proofline_kit::{expect, prelude::*};
+use proofline_cluster::RelaySettings;
+use proofline_kit::{Kit, expect, prelude::*};
+use proofline_proto::test_limits::Limit;
 use serde_json::{Value, json};
 
 use super::RelayFixture;
@@ -191,4 +193,30 @@ async fn access_request_lists_what_an_erasure_takes_and_exports_nobody_elses() {
         .until("the shared page is erased", |_| !is_stored("rows"))
         .await;
     assert!(!is_stored("paid the first") && is_stored("paid the second"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn overflow_of_daily_totals_allows_nothing_and_stops_one_agent_for_a_day() {
+    let kit = Kit::with_limits(&[(Limit::DayCounters, 6)]);
+    let rules = kit.write("own.cedar", &RULES.replace("amount", "resource_amount_day"));
+    kit.activate(&[&rules, "--tools", &kit.write("crm.toml", MAP)]);
+    let relayed = RelayFixture::beside(kit, RelaySettings::default());
+    let is_paid = async |agent: &str, customer: u32| {
+        let request = json!({
+            "session": format!("{agent}-{customer}"), "agent": agent, "server": "crm", "tool": "refund",
+            "arguments": { "id": format!("c{customer}"), "euros": 300 },
+        });
+        relayed.run(request, &json!("done")).await["go"] == true
+    };
+
+    // The agent and the person take a counter each.
+    for customer in 0..6 {
+        assert_eq!(is_paid("busy", customer).await, customer < 4, "{customer}");
+    }
+    assert!(is_paid("other", 9).await && !is_paid("other", 0).await);
+
+    relayed.kit.advance(Duration::from_hours(25));
+    for customer in 20..24 {
+        assert!(is_paid("busy", customer).await, "{customer}");
+    }
 }

@@ -12,7 +12,7 @@ pub(crate) struct Signer<'a> {
 }
 
 impl<'a> Signer<'a> {
-    pub(super) fn from_key(key: &'a v1::OperatorKey, role: v1::OperatorRole) -> Self {
+    pub(crate) fn from_key(key: &'a v1::OperatorKey, role: v1::OperatorRole) -> Self {
         Self {
             operator_id: &key.operator_id,
             subject: &key.subject,
