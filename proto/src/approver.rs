@@ -88,9 +88,15 @@ mod tests {
             ..Default::default()
         };
 
-        let seen = registrar.clone().into_approver("acme").unwrap();
-        assert_eq!(seen.operator, Some(v1::OperatorKey::default()));
-        assert_eq!(seen.passkeys[0].tenants, [enrolment("acme")]);
+        let seen = v1::OperatorSummary {
+            operator: Some(v1::OperatorKey::default()),
+            passkeys: vec![v1::RegisterPasskey {
+                tenants: vec![enrolment("acme")],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        assert_eq!(registrar.clone().into_approver("acme"), Some(seen));
         assert_eq!(registrar.into_approver("initech"), None);
     }
 }
