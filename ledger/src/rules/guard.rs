@@ -41,6 +41,8 @@ enum Test {
     Less(Operand, Operand),
     LessOrEqual(Operand, Operand),
     Contains(Operand, Operand),
+    /// The texts between the wildcards of a pattern.
+    Like(Operand, Vec<String>),
 }
 
 /// One side of a comparison.
@@ -114,6 +116,10 @@ impl Guard {
             ">" => compare(|left, right| Test::Less(right, left)),
             ">=" => compare(|left, right| Test::LessOrEqual(right, left)),
             "contains" => compare(Test::Contains),
+            "like" => left
+                .and_then(Operand::read)
+                .zip(pattern_parts(operands))
+                .map(|(text, parts)| Test::Like(text, parts)),
             "has" => attribute(operands).map(Test::Has),
             _ => Operand::read(json).map(Test::Flag),
         };
@@ -176,6 +182,10 @@ impl Test {
                 (AttributeValue::Long(left), AttributeValue::Long(right)) => Some(left <= right),
                 _ => None,
             },
+            Self::Like(text, parts) => match text.value(input) {
+                AttributeValue::Text(text) => Some(is_like(text, parts)),
+                _ => None,
+            },
             Self::Contains(set, member) => match (set.value(input), member.value(input)) {
                 (AttributeValue::Set(set), AttributeValue::Text(member)) => {
                     Some(set.iter().any(|element| element == member))
@@ -222,6 +232,37 @@ impl Operand {
             Self::Texts(texts) => AttributeValue::Set(texts),
         }
     }
+}
+
+/// Splits the pattern of `like` at its wildcards.
+fn pattern_parts(operands: &Json) -> Option<Vec<String>> {
+    let mut parts = vec![String::new()];
+    for element in operands.get("pattern")?.as_array()? {
+        if element == "Wildcard" {
+            parts.push(String::new());
+        } else {
+            parts
+                .last_mut()?
+                .push_str(element.get("Literal")?.as_str()?);
+        }
+    }
+    Some(parts)
+}
+
+fn is_like(text: &str, parts: &[String]) -> bool {
+    let [first, middle @ .., last] = parts else {
+        return parts == [text];
+    };
+    let inner = text
+        .strip_prefix(first.as_str())
+        .and_then(|it| it.strip_suffix(last.as_str()));
+    inner
+        .and_then(|it| {
+            middle
+                .iter()
+                .try_fold(it, |rest, part| Some(rest.split_once(part.as_str())?.1))
+        })
+        .is_some()
 }
 
 /// Reads the operands of `context.NAME` or `context has NAME`.
@@ -329,6 +370,20 @@ mod tests {
                     prop_assert_eq!(rules.evaluate_rule(&of.uid, candidate, (&facts).into()), None, "{}", candidate.id);
                 }
             }
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn guard_decides_like_as_the_engine_does(pattern in r"(a|b|é|\*|\\\*){0,5}", tool in r"[abé*]{0,5}") {
+            let text = format!(r#"@id("like") @containment("deny") @severity("low") forbid(principal, action == Action::"tool_call", resource) when {{ context.tool like "{pattern}" }};"#);
+            let rules = RuleSet::parse(&text).unwrap();
+            let facts = Facts { tool, ..super::super::unremarkable("tool_call") };
+            let of = rules.by_action.get("tool_call").unwrap();
+            let candidate = rules.for_action(of).next().unwrap();
+
+            let matches = rules.evaluate_rule(&of.uid, candidate, (&facts).into()).is_some();
+            prop_assert_eq!(candidate.guard.may_match((&facts).into()), matches);
         }
     }
 
