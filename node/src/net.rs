@@ -2,6 +2,5 @@
 
 pub mod certificates;
 pub(crate) mod http_client;
-pub(crate) mod open_files;
 pub(crate) mod status;
 pub mod tls;

@@ -11,6 +11,7 @@ mod issuers;
 pub(crate) mod mcp;
 pub(crate) mod otlp;
 mod review;
+pub(crate) mod waits;
 
 use std::{collections::BTreeMap, sync::Arc};
 

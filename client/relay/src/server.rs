@@ -38,6 +38,8 @@ const ADMISSION_TIMEOUT: Duration = Duration::from_secs(2);
 /// When a listener, a journal or a key cannot be used, when a background task ends, and when
 /// another relay has written under a registration of this one.
 pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
+    proofline_daemon::open_files::raise_limit();
+
     // No background task is meant to end, so the first that does stops the relay.
     let ended_task = Arc::new(OnceLock::new());
     let tasks = Supervisor::new(stop.clone(), {

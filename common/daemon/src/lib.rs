@@ -6,6 +6,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic))]
 
 pub mod log;
+pub mod open_files;
 pub mod panic;
 mod supervisor;
 

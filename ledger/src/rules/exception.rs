@@ -245,6 +245,13 @@ impl RuleSet {
         self.exceptions.iter().filter_map(problem).collect()
     }
 
+    /// Returns the id and the expiry of each exception.
+    pub fn exception_expiries(&self) -> impl Iterator<Item = (&str, UnixNanos)> {
+        self.exceptions
+            .iter()
+            .map(|it| (it.id.as_str(), it.expires))
+    }
+
     /// Returns the ids of the exceptions that have expired by a time.
     pub fn expired_exceptions(&self, now_unix_ns: u64) -> impl Iterator<Item = &str> {
         let expired = self

@@ -8,6 +8,7 @@ mod partial_messages;
 mod stale_log;
 
 use axum::{body::Body, middleware};
+use proofline_daemon::open_files;
 use proofline_proto::DESCRIPTORS;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -20,10 +21,7 @@ use self::{
 use crate::{
     api::grpc::NodeContext,
     error::NodeError,
-    net::{
-        open_files,
-        tls::{ConnectionLimiter, Security, incoming},
-    },
+    net::tls::{ConnectionLimiter, Security, incoming},
     storage::client_table::ClientTable,
 };
 

@@ -7,8 +7,8 @@ use thiserror::Error;
 
 use super::files::{FileContents, decompress};
 
-/// Longest document that is read.
-const DOCUMENT_BYTES_MAX: usize = 1 << 30;
+/// Longest document that is read. The buffer that finds a longer one grows to 256 MiB.
+const DOCUMENT_BYTES_MAX: usize = 200 << 20;
 /// Longest record of a log. A parsed one takes many times its size.
 const RECORD_BYTES_MAX: usize = 16 << 20;
 /// A longer line is read in pieces, so that a file without line ends cannot fill the memory.

@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::{authorization::ProofSubject, recording::envelope::read_report};
 use crate::{
     identity::caller::RequestOrigin,
-    ingress::{Relay, credential, devices, issuers, review},
+    ingress::{Relay, credential, devices, issuers, review, waits::WaitPlaces},
     policy::containment::watch,
     protocol::{
         report_body::ReportBody,
@@ -110,6 +110,7 @@ struct WaitTimeoutQuery {
 
 async fn wait_for_approval(
     State(relay): RelayState,
+    Extension(places): Extension<WaitPlaces>,
     Extension(origin): Extension<RequestOrigin>,
     headers: HeaderMap,
     Path(id): Path<String>,
@@ -117,13 +118,19 @@ async fn wait_for_approval(
 ) -> Response<Body> {
     let waiting = async {
         let (caller, tenant) = relay.caller(&headers, origin).await?;
-        let verdict = tenant.authorizer.wait(
-            &id,
-            &caller,
-            TokenRecipient::Caller,
-            Duration::from_secs(wait_s),
-        );
-        caller.until_revoked(verdict).await?
+
+        // Without a place, the caller still gets an answer that is there already.
+        let place = places.try_take(caller.name());
+        let wait = Duration::from_secs(if place.is_some() { wait_s } else { 0 });
+        let verdict = tenant
+            .authorizer
+            .wait(&id, &caller, TokenRecipient::Caller, wait);
+        match caller.until_revoked(verdict).await?? {
+            held if held.wait.is_some() && place.is_none() && wait_s > 0 => {
+                Err(ApiError::too_many_waits())
+            }
+            verdict => Ok(verdict),
+        }
     };
 
     match waiting.await {
@@ -266,6 +273,7 @@ async fn sign_in(
 
 async fn containments(
     State(relay): RelayState,
+    Extension(places): Extension<WaitPlaces>,
     Extension(origin): Extension<RequestOrigin>,
     headers: HeaderMap,
 ) -> Response<Body> {
@@ -277,7 +285,13 @@ async fn containments(
             .get("last-event-id")
             .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
         let from_index = last_index.map_or(0, |index| index.saturating_add(1));
+        let place = places
+            .try_take(caller.name())
+            .ok_or_else(ApiError::too_many_waits)?;
         let changes = changes(tenant, from_index).take_until(caller.revoked());
+        let changes = changes.inspect(move |_| {
+            let _held = &place;
+        });
 
         let mut response = Response::new(Body::from_stream(changes.map(Ok::<_, Infallible>)));
         let response_headers = response.headers_mut();

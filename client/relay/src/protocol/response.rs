@@ -165,6 +165,7 @@ pub(crate) enum ErrorCode {
     IssuerAway,
     JournalFull,
     StaleDirectory,
+    Busy,
 }
 
 impl ErrorCode {
@@ -177,7 +178,7 @@ impl ErrorCode {
             Self::NotFound | Self::UnknownId => StatusCode::NOT_FOUND,
             Self::IdReused | Self::AlreadyReported | Self::NotAllowed => StatusCode::CONFLICT,
             Self::Rejected => StatusCode::UNPROCESSABLE_ENTITY,
-            Self::LedgerAway | Self::IssuerAway | Self::StaleDirectory => {
+            Self::LedgerAway | Self::IssuerAway | Self::StaleDirectory | Self::Busy => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
             Self::JournalFull => StatusCode::INSUFFICIENT_STORAGE,
@@ -188,7 +189,7 @@ impl ErrorCode {
     const fn is_retryable(self) -> bool {
         matches!(
             self,
-            Self::LedgerAway | Self::IssuerAway | Self::JournalFull
+            Self::LedgerAway | Self::IssuerAway | Self::JournalFull | Self::Busy
         )
     }
 }
@@ -251,6 +252,13 @@ impl ApiError {
             format!(
                 "the call with the id {id:?} has ended, and may not run again: ask with a new id"
             ),
+        )
+    }
+
+    pub(crate) fn too_many_waits() -> Self {
+        Self::new(
+            ErrorCode::Busy,
+            "too many requests of this caller are waiting: ask again after a pause",
         )
     }
 
@@ -358,6 +366,11 @@ impl ApiError {
             response
                 .headers_mut()
                 .insert(header::RETRY_AFTER, HeaderValue::from_static(RETRY_AFTER_S));
+        }
+        if self.error == ErrorCode::Busy {
+            response
+                .headers_mut()
+                .insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         response
     }

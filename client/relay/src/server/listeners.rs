@@ -29,10 +29,11 @@ use self::activity::Activity;
 use crate::{
     config::ListenConfig,
     identity::{caller::RequestOrigin, listener::ListenerCertificate},
+    ingress::waits::WaitPlaces,
 };
 
-/// Connections at once, over all listeners.
-const CONNECTIONS_MAX: usize = 512;
+/// Connections at once, over all listeners, if the process may open twice as many files.
+const CONNECTIONS_MAX: usize = 16_384;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// For all protocols, and for a caller that sends nothing at all.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -76,8 +77,10 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) -> Result<()> {
     let routes = routes.layer(Extension(AllowedHosts(Arc::new(listen.hosts.clone()))));
+    let connections = CONNECTIONS_MAX.min(proofline_daemon::open_files::limit() / 2);
+    let routes = routes.layer(Extension(WaitPlaces::new(connections * 3 / 4)));
     let open = TaskTracker::new();
-    let connection_limit = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let connection_limit = Arc::new(Semaphore::new(connections));
 
     let tcp = TcpListener::bind(listen.http)
         .await
@@ -116,7 +119,7 @@ pub(crate) async fn run(
         let Ok(permit) = Arc::clone(&connection_limit).try_acquire_owned() else {
             if limit_logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
                 tracing::warn!(
-                    limit = CONNECTIONS_MAX,
+                    limit = connections,
                     "too many connections are open: new ones are closed; logged once a minute"
                 );
                 limit_logged = Some(Instant::now());

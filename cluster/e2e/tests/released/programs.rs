@@ -35,7 +35,7 @@ const QUERIES: [&str; 12] = [
     "rules show",
 ];
 
-const EXCEPTION: &str = r#"@id("exception/merge") @risk("gh pr merge") @tenant("acme") @expires("2400-01-01")
+const EXCEPTION: &str = r#"@id("exception/merge") @risk("gh pr merge") @tenant("acme") @expires("EXPIRY")
 permit(principal, action, resource);"#;
 
 /// It verifies each of its entries.
@@ -109,7 +109,14 @@ async fn write_history(mixed: &Mixed) {
         .plan
         .profile("exception")
         .with_extension("cedar");
-    fs::write(&exception, EXCEPTION).unwrap();
+    let expiry = proofline_views::describe::time(
+        proofline_util::clock::now_unix_ns() + 300 * proofline_proto::units::DAY_NS,
+    );
+    fs::write(
+        &exception,
+        EXCEPTION.replace("EXPIRY", expiry.split('T').next().unwrap()),
+    )
+    .unwrap();
     let activate = |rules: &str| {
         run(&format!(
             "rules activate {rules} --reason test {REGISTRARS}"

@@ -79,6 +79,13 @@ fn check_names_exceptions_that_cannot_match() {
     let (start, rest) = text.split_once("@expires(\"").unwrap();
     let expired = format!("{start}@expires(\"2020{}", rest.get(4..).unwrap());
     assert!(!check(&text).contains("has expired") && check(&expired).contains("has expired"));
+
+    kit.write("endless.cedar", &expired.replace("(\"2020", "(\"2400"));
+    expect(
+        &activate(&kit, "endless.cedar --add"),
+        1,
+        "more than 366 days",
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -77,6 +77,7 @@ pub(super) async fn run(
         maps = bundle::candidates(maps, &arguments.rules, &active)?;
     }
     addresses::refuse(&set, active_set.as_ref(), Some(connection))?;
+    exception::check_expiries(&set, active_set.as_ref())?;
 
     let set = pack::fit(&set, active.apply_version)?;
     if set.denies_everything() && !arguments.denies_everything {

@@ -15,6 +15,7 @@ use proofline_views::{
 const HEADING: &str = "Exception";
 /// Leaves room in an id for its prefix and its digest.
 const NAME_CHARACTERS_MAX: usize = 40;
+const DAYS_MAX: u64 = 366;
 
 #[derive(Debug, Args)]
 pub(super) struct ExceptionArguments {
@@ -25,7 +26,7 @@ pub(super) struct ExceptionArguments {
     #[arg(long, env = "PROOFLINE_TENANT", help_heading = HEADING)]
     tenant: Option<String>,
     /// Days after today for which it lasts, in UTC
-    #[arg(long, requires = "except", value_parser = clap::value_parser!(u64).range(0..=366), help_heading = HEADING)]
+    #[arg(long, requires = "except", value_parser = clap::value_parser!(u64).range(0..=DAYS_MAX), help_heading = HEADING)]
     days: Option<u64>,
     /// Only in this repository: the host and path of its origin [default: anywhere]
     #[arg(long, value_name = "ORIGIN", requires = "except", help_heading = HEADING)]
@@ -77,6 +78,19 @@ impl ExceptionArguments {
             "@id({id:?})\n{terms}\n{effect}\npermit(principal, action, resource);\n"
         )))
     }
+}
+
+/// Refuses an exception that lasts longer than `--days` allows, unless it is in force with that expiry.
+pub(super) fn check_expiries(set: &RuleSet, active: Option<&RuleSet>) -> Result<()> {
+    let latest = now_ns() + (DAYS_MAX + 1) * DAY_NS;
+    for (id, expires) in set.exception_expiries() {
+        let mut in_force = active.into_iter().flat_map(RuleSet::exception_expiries);
+        ensure!(
+            expires.0 <= latest || in_force.any(|it| it == (id, expires)),
+            "{id} lasts more than {DAYS_MAX} days: give it an earlier `@expires`, and renew it then"
+        );
+    }
+    Ok(())
 }
 
 /// Returns the rules of a set that all tenants share, and the exceptions of each tenant in which they

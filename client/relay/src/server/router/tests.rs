@@ -67,6 +67,7 @@ async fn status(method: &Method, path: &str) -> StatusCode {
     };
     let routes = routes(Arc::new(relay))
         .layer(Extension(AllowedHosts::default()))
+        .layer(Extension(ingress::waits::WaitPlaces::new(2)))
         .layer(Extension(RequestOrigin::Network));
     let request = Request::builder()
         .method(method)
