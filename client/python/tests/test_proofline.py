@@ -250,5 +250,5 @@ def test_held_call_has_one_reason_and_one_next_step() -> None:
     body = {"message": "Why again", "explanation": "Why.", "grant": "grant 7"}
     held = Answer.of("q", {"verdict": "require_approval", **body}).refusal()
     assert str(held) == (
-        "Why. An approver can grant it with `grant 7`. Then repeat the call."
+        "Why. A responder can grant it with `grant 7`. Then repeat the call."
     )

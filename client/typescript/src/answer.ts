@@ -33,7 +33,7 @@ export class NotAllowed extends Error {
     const nextStep =
       grant === undefined
         ? message
-        : `An approver can grant it with \`${grant}\`. Then repeat the call.`;
+        : `A responder can grant it with \`${grant}\`. Then repeat the call.`;
     super(
       explanation === undefined
         ? message

@@ -87,7 +87,7 @@ class Answer:
             return self.explanation
         if self.grant:
             return (
-                f"{self.explanation} An approver can grant it with `{self.grant}`. "
+                f"{self.explanation} A responder can grant it with `{self.grant}`. "
                 "Then repeat the call."
             )
         return f"{self.explanation} {self.message}"

@@ -400,7 +400,8 @@ impl MappedCall<'_> {
             Some(intent) => Some(intent.requested_records).filter(|it| *it > 0),
             None => self.requested_records().ok(),
         };
-        let is_payment = self.tool.verb == v1::ActionVerb::Payment;
+        // Below apply version 7, a payment's resources count as records too.
+        let is_payment = map.keeps_lists && self.tool.verb == v1::ActionVerb::Payment;
         let records = match &self.tool.records {
             Some(path) if path.root != PathRoot::Arguments => self.count_records(path),
             _ if self.tool.requested_records().is_some() => requested(),
