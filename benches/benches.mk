@@ -22,6 +22,11 @@ bench-compare: #- measure in turns with etcd, or with what WITH names (docs/inte
 	cargo build --release $(JEMALLOC) --workspace --bin proofline-bench --bin proofline-node --bin proofline-relay
 	$(CARGO_TARGET_DIR)/release/proofline-bench compare $(or $(WITH),--etcd etcd)
 
+bench-sweep: #- time the commands, the rules and the relay at several sizes (WITH='commands --calls 10000,1000000')
+	@.ci/setup.sh build optimised
+	cargo build --release $(JEMALLOC) $(PROGRAMS) --bin proofline-bench
+	$(CARGO_TARGET_DIR)/release/proofline-bench sweep $(WITH)
+
 bench-console: setup-optimised build #- time the first view of the console's screens on a million entries
 	@.ci/setup.sh browser
 	.ci/browser.sh $(CARGO_TARGET_DIR)/debug size.js

@@ -2,6 +2,7 @@
 //! calls that need approval.
 
 use std::{
+    ops::Range,
     path::PathBuf,
     process::{Command, Stdio},
     time::{Duration, Instant},
@@ -10,6 +11,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use proofline_apply_bench::{call, scatter};
+use proofline_client::{Client, VolatileLane};
 use proofline_cluster::{Binaries, TENANT, Tls};
 use proofline_proto::v1::{self, event::Body};
 use prost::{Message as _, bytes::Bytes};
@@ -22,10 +24,10 @@ use crate::{
     usage::peak_mib,
 };
 
-const HOLD: &str = r#"@id("deploys") @containment("require_approval") @severity("medium")
+pub(crate) const HOLD: &str = r#"@id("deploys") @containment("require_approval") @severity("medium")
 forbid(principal, action in Action::"intent", resource) when { context.tool == "deploy" };"#;
 const TOOLS: u64 = 10;
-const CALLS_PER_BATCH: u64 = 50;
+const CALLS_PER_BATCH: u16 = 50;
 
 #[derive(Debug, Args)]
 pub(crate) struct AuditBench {
@@ -48,16 +50,7 @@ impl AuditBench {
         let admin = running.client("admin")?;
         running.activate(&admin, &format!("{PACK}\n{HOLD}")).await?;
         let (client, mut lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
-        let batches = (0..self.actions.div_ceil(CALLS_PER_BATCH)).map(|batch| {
-            let first = batch * CALLS_PER_BATCH;
-            let events = (first..self.actions.min(first + CALLS_PER_BATCH))
-                .flat_map(|number| self.events(number))
-                .collect();
-            Ok(v1::AppendRequest {
-                batch: Some(lane.sign(events)?),
-            })
-        });
-        fill(&client, batches, |_| Ok(())).await?;
+        add_calls(&client, &mut lane, 0..self.actions, self.held).await?;
         running.catch_up(&admin).await?;
 
         let (plan, binaries) = (&running.cluster.plan, Binaries::beside_current()?);
@@ -79,7 +72,7 @@ impl AuditBench {
         verify.arg(&pack).arg("--policy").arg(plan.policy());
         measure("offline verification", verify).await?;
         println!(
-            "  {:<26}{:>7.1} MB",
+            "  {:<64}{:>8.2} MB",
             "file",
             std::fs::metadata(&pack)?.len() as f64 / 1e6
         );
@@ -93,31 +86,10 @@ impl AuditBench {
         );
         Ok(())
     }
-
-    /// Returns a call, and its outcome unless it is held.
-    fn events(&self, number: u64) -> Vec<Bytes> {
-        let [mut intent, outcome] = call(number, proofline_util::clock::now_unix_ns());
-        let is_held = scatter(number, 13) % 1_000 < self.held;
-        if let Some(Body::ActionIntent(v1::ActionIntent {
-            tool: Some(tool), ..
-        })) = &mut intent.body
-        {
-            tool.name = if is_held {
-                "deploy".to_owned()
-            } else {
-                format!("read_{}", scatter(number, 14) % TOOLS)
-            };
-        }
-        [intent]
-            .into_iter()
-            .chain((!is_held).then_some(outcome))
-            .map(|event| event.encode_to_vec().into())
-            .collect()
-    }
 }
 
 /// Runs a program that must succeed, and prints its time and its peak memory.
-async fn measure(label: &str, mut command: Command) -> Result<()> {
+pub(crate) async fn measure(label: &str, mut command: Command) -> Result<()> {
     let (began, mut child, mut peak) = (Instant::now(), command.stdout(Stdio::null()).spawn()?, 0);
     let status = loop {
         // The program may have ended already. Its exit status tells how.
@@ -126,13 +98,54 @@ async fn measure(label: &str, mut command: Command) -> Result<()> {
         }
         match child.try_wait()? {
             Some(status) => break status,
-            None => tokio::time::sleep(Duration::from_millis(10)).await,
+            None => tokio::time::sleep(Duration::from_millis(1)).await,
         }
     };
     ensure!(status.success(), "{label} ended with {status}");
     println!(
-        "  {label:<26}{:>7.1} s  {peak:>5} MiB",
+        "  {label:<64}{:>8.2} s  {peak:>5} MiB",
         began.elapsed().as_secs_f64()
     );
     Ok(())
+}
+
+/// Appends the calls with these numbers, of which `held` in a thousand need approval.
+pub(crate) async fn add_calls(
+    client: &Client,
+    lane: &mut VolatileLane,
+    numbers: Range<u64>,
+    held: u64,
+) -> Result<()> {
+    let batches = numbers
+        .clone()
+        .step_by(CALLS_PER_BATCH.into())
+        .map(|first| {
+            let batch = first..numbers.end.min(first + u64::from(CALLS_PER_BATCH));
+            let events = batch.flat_map(|number| events(number, held)).collect();
+            Ok(v1::AppendRequest {
+                batch: Some(lane.sign(events)?),
+            })
+        });
+    fill(client, batches, |_| Ok(())).await
+}
+
+/// Returns a call, and its outcome unless it is held.
+fn events(number: u64, held: u64) -> Vec<Bytes> {
+    let [mut intent, outcome] = call(number, proofline_util::clock::now_unix_ns());
+    let is_held = scatter(number, 13) % 1_000 < held;
+    if let Some(Body::ActionIntent(v1::ActionIntent {
+        tool: Some(tool), ..
+    })) = &mut intent.body
+    {
+        tool.name = if is_held {
+            "deploy".to_owned()
+        } else {
+            format!("read_{}", scatter(number, 14) % TOOLS)
+        };
+    }
+    [intent]
+        .into_iter()
+        .chain((!is_held).then_some(outcome))
+        .map(|event| event.encode_to_vec().into())
+        .collect()
 }

@@ -30,6 +30,7 @@ mod restarts;
 mod revoke;
 mod routine;
 mod storage_costs;
+mod sweep;
 mod telemetry;
 mod tokens;
 mod upkeep;
@@ -227,6 +228,11 @@ enum Command {
     },
     /// Grow a ledger to a million actions, and measure the time, memory and size of its audit pack
     Audit(audit::AuditBench),
+    /// Time the commands, the rules and the relay at several sizes
+    #[command(
+        after_help = "Example:\n  proofline-bench sweep commands --calls 10000,1000000 --only 'log calls'"
+    )]
+    Sweep(sweep::Sweep),
     /// Run `questions`; then replace a node, back up, end the log and restore, and measure appends
     /// meanwhile
     Upkeep {
@@ -366,6 +372,7 @@ async fn main() -> Result<()> {
             data,
         } => restarts::measure(&BenchOptions::new(data, Duration::ZERO)?, nodes, rounds).await,
         Command::Audit(bench) => bench.run().await,
+        Command::Sweep(sweep) => sweep.run().await,
         Command::Upkeep { entries, data } => {
             upkeep::measure(&BenchOptions::new(data, Duration::from_secs(10))?, entries).await
         }

@@ -16,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use proofline_client::{Client, Epoch, LANES, LaneName, Sequence, VolatileLane};
 use proofline_cluster::{Binaries, ORIGIN, PlannedRelay, RelaySettings, TENANT, Tls};
 use proofline_proto::v1::{self, event::Body};
-use proofline_util::clock;
+use proofline_util::{clock, durable::write_secret};
 use prost::{Message as _, bytes::Bytes};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
@@ -36,6 +36,8 @@ const SETTINGS: &str = "lanes = 63\ntools = ['tools.toml']\ncontent = 'all'\n";
 /// Each call has a target, so the relay searches what it remembers of the session.
 const TOOL_MAP: &str = "[tool.search]\ntier = 'read'\ntargets = ['arguments.mailbox']\n";
 const RELAY: &str = "relay";
+/// Further callers, whose tokens are the first one's with `-0`, `-1` and so on.
+pub(crate) const TEAMS: u64 = 5;
 const SESSION_CALLS: u64 = 100;
 const RESULT_LINES: u64 = 16;
 
@@ -49,9 +51,9 @@ pub(crate) struct RelayResults {
 
 /// A relay's process, which is killed on drop.
 pub(crate) struct RunningRelay {
-    process: Child,
-    address: SocketAddr,
-    token: String,
+    pub(crate) process: Child,
+    pub(crate) address: SocketAddr,
+    pub(crate) token: String,
     client: Client,
     _link: Option<DelayedLink>,
 }
@@ -73,6 +75,18 @@ impl RunningRelay {
         let relay = PlannedRelay::add(&running.cluster.plan, settings).await?;
         std::fs::write(relay.config.with_file_name("tools.toml"), TOOL_MAP)?;
 
+        let token = std::fs::read_to_string(&relay.token)?.trim().to_owned();
+        let mut config = std::fs::read_to_string(&relay.config)?;
+        for team in 0..TEAMS {
+            let file = relay.config.with_file_name(format!("team-{team}"));
+            write_secret(&file, format!("{token}-{team}").as_bytes())?;
+            config += &format!(
+                "[[caller]]\nname = 'team-{team}'\ntenant = '{TENANT}'\ntoken_file = 'team-{team}'\n\
+                 agents = ['agent']\nsubjects = ['you']\n"
+            );
+        }
+        std::fs::write(&relay.config, config)?;
+
         let leader = running.ask_leader_first(RELAY).await?;
         let client = running.client(RELAY)?;
         let mut link = None;
@@ -85,7 +99,7 @@ impl RunningRelay {
         }
 
         Ok(Self {
-            token: std::fs::read_to_string(&relay.token)?.trim().to_owned(),
+            token,
             process: relay.start(build).await?,
             address: relay.address,
             client,
@@ -103,7 +117,8 @@ impl RunningRelay {
         waits: bool,
     ) -> Result<Row> {
         let span = bench.span();
-        let name = |caller| format!("{callers}-{waits}-{caller}");
+        let run = clock::now_unix_ns();
+        let name = |caller| format!("{run:x}-{caller}");
         let asking = (0..callers)
             .map(|caller| ask_relay(self.address, &self.token, name(caller), waits, span));
 
@@ -368,12 +383,16 @@ impl RelayConnection {
     }
 
     pub(crate) async fn post(&mut self, path: &str, body: &Value) -> Result<Value> {
+        self.post_bytes(path, body.to_string().into()).await
+    }
+
+    pub(crate) async fn post_bytes(&mut self, path: &str, body: Bytes) -> Result<Value> {
         let request = Request::post(path)
             .header(header::HOST, "localhost")
             .header(header::AUTHORIZATION, &self.authorization);
         let answer = self
             .sender
-            .send_request(request.body(Full::new(body.to_string().into()))?)
+            .send_request(request.body(Full::new(body))?)
             .await?;
         let status = answer.status();
         let said = answer.into_body().collect().await?.to_bytes();

@@ -22,6 +22,12 @@ def check_layout(scope: Message, derived: set[str]) -> None:
         return
 
     expected = table_members(scope) if layout >= TABLES_LAYOUT else set()
+    if layout >= WHOLE_CALLS_LAYOUT:
+        for name in ("calls", "call-resources"):
+            number = 2
+            while f"tables/{name}.csv" in expected and f"tables/{name}-{number}.csv" in derived:
+                expected.add(f"tables/{name}-{number}.csv")
+                number += 1
     if stray := derived - expected:
         raise Wrong("manifest", f"{min(stray)} does not belong in this file of layout {layout}")
     if missing := expected - derived:

@@ -16,6 +16,7 @@ mod layout3;
 mod layout4;
 mod layout5;
 mod layout6;
+mod plain_calls;
 mod reach;
 mod relations;
 mod report;
@@ -66,6 +67,8 @@ pub struct Audit {
     reaches: reach::WalkedReaches,
     /// From layout 5 on.
     folded: folded::FoldedCalls,
+    /// The calls that `folded` leaves out.
+    plain: plain_calls::PlainCalls,
     settings: settings::Settings,
     erasures: ErasureRequests,
     /// Only in a pack, from layout 3 on.
@@ -185,6 +188,7 @@ impl Audit {
             .chain(sample)
             .chain(self.further_tables())
             .map(|table| (table.path(), table.csv()))
+            .chain(self.call_files())
     }
 
     /// Returns the activations in the file that hold exceptions of other tenants.

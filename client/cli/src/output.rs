@@ -17,7 +17,7 @@ use serde_json::Value;
 pub(crate) use self::{
     entry_table::{EntryRow, entry_table},
     lines::{lines, whole_lines},
-    streams::print_text,
+    streams::{print_piecewise, print_text},
     transcript::{Length, content_block, text_block, transcript},
 };
 use crate::{arguments::OutputFormat, exit::Exit};

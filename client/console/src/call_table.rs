@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use proofline_proto::v1::Dimension;
 use proofline_verifier::model::Concern;
 use proofline_views::{
-    calls::{self, CallOutcome, CallRow, RuleCatalog},
+    calls::{self, CallFilter, CallOutcome, CallQuery, CallRow, CallTable, RowLimit, RuleCatalog},
     lineage::Completeness,
 };
 
@@ -32,7 +32,7 @@ pub(crate) fn table(
         @for call in rows { (row(at, call, &is_unverified)) }
     };
     html! {
-        @if let Some(notice) = calls::late_notice(rows) { p.muted { (html::sentence(&notice)) } }
+        @if let Some(notice) = calls::late_notice(rows.iter().filter(|it| it.is_late()).count()) { p.muted { (html::sentence(&notice)) } }
         div.calls { (html::table(&HEADINGS, "", body)) }
         @if rows.iter().any(|call| call.target == Some(calls::NOT_SEEN)) {
             p.muted { "A call without a target's record was not seen in the logs of any target." }
@@ -49,15 +49,21 @@ pub(crate) async fn csv(at: &RequestContext, params: &QueryParams) -> Result<(St
     };
     let (filter, _) = at.filter(params).await?;
 
-    let (name, rows) = if params.get("verify").is_some() {
-        let table = calls::query(&at.tenant, &filter, PURPOSE, at.connection(), || ()).await?;
+    let (name, lines) = if let Some(table) = queried(&at, &filter).await? {
         let name = match table.summary.map(|it| it.completeness()) {
             Some(Completeness::Complete) => "calls-verified.csv",
             Some(Completeness::Incomplete) => "INCOMPLETE-calls.csv",
             None if table.unserved_logs.is_empty() => "calls-from-one-node.csv",
             None => "INCOMPLETE-calls-from-one-node.csv",
         };
-        (name, table.calls)
+        (
+            name,
+            table
+                .calls
+                .iter()
+                .map(|row| Ok(row?.csv()))
+                .collect::<Result<String>>()?,
+        )
     } else {
         let index = at.index().await?;
         let found = index
@@ -80,9 +86,33 @@ pub(crate) async fn csv(at: &RequestContext, params: &QueryParams) -> Result<(St
         } else {
             "INCOMPLETE-calls.csv"
         };
-        (name, rows)
+        (name, rows.iter().map(CallRow::csv).collect())
     };
-    Ok((name.to_owned(), calls::csv(&rows).into_bytes()))
+    Ok((
+        name.to_owned(),
+        (CallRow::csv_heading() + &lines).into_bytes(),
+    ))
+}
+
+/// Returns the calls from the log, unless the index will do. It does not know which blocked calls a
+/// target has seen run.
+pub(crate) async fn queried(at: &RequestContext, filter: &CallFilter) -> Result<Option<CallTable>> {
+    let needs_targets = filter.outcome.is_some()
+        && !proofline_views::targets::collectors(&at.tenant, at.connection())
+            .await?
+            .is_empty();
+    if at.query.get("verify").is_none() && !needs_targets {
+        return Ok(None);
+    }
+
+    let query = CallQuery {
+        tenant: &at.tenant,
+        filter,
+        limit: RowLimit::All,
+        purpose: PURPOSE,
+        connection: at.connection(),
+    };
+    Box::pin(query.run(|| ())).await.map(Some)
 }
 
 fn row(at: &RequestContext, call: &CallRow, is_unverified: impl Fn(u64) -> bool) -> Markup {

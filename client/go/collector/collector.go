@@ -307,7 +307,7 @@ func (c *Collector) submit(
 }
 
 func (c *Collector) verify(ctx context.Context, receipt *Receipt) error {
-	proof, err := c.logs.prove(ctx, receipt.Index, nil)
+	proof, err := receipt.batch.prove(ctx, c.logs, receipt.Index)
 	if err != nil {
 		return err
 	}

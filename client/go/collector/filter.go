@@ -138,11 +138,11 @@ func (f *filter) answer(ctx context.Context, call *pb.LedgerCall) error {
 
 func (f *filter) send(ctx context.Context, call *pb.LedgerCall) (proto.Message, error) {
 	if len(call.Entry) > 0 {
-		proof, err := f.logs.prove(ctx, call.EntryIndex, call.Entry)
+		proofs, err := f.logs.prove(ctx, call.EntryIndex, 0, call.Entry)
 		if err != nil {
 			return nil, err
 		}
-		return proof.Entry, nil
+		return proofs[0].Entry, nil
 	}
 
 	// A message keeps the fields that it does not know, so Empty carries any.

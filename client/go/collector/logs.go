@@ -101,16 +101,16 @@ func inNewestLog[T any](ctx context.Context, l *logs, call func() (*T, error)) (
 	}
 }
 
-// prove waits until an entry is under a trusted checkpoint. Unless it is one of the collector's own,
-// exact must have its bytes.
-func (l *logs) prove(ctx context.Context, index uint64, exact []byte) (*Proof, error) {
+// prove waits until an entry is under a trusted checkpoint, and proves it with up to `following` of
+// the next ones. Unless it is one of the collector's own, exact must have its bytes.
+func (l *logs) prove(ctx context.Context, index uint64, following uint32, exact []byte) ([]*Proof, error) {
 	var policy *trust.Policy
 	response, err := inNewestLog(ctx, l, func() (*pb.ProveOwnEntryResponse, error) {
 		policy = l.policy.Load() // Before the call: the log may end while its response travels.
 		ctx := metadata.AppendToOutgoingContext(ctx, "proofline-log", fmt.Sprint(index/trust.LogSpan))
 		audit := pb.NewAuditClient(l.nodes)
 		if exact == nil {
-			return audit.ProveOwnEntry(ctx, &pb.ProveOwnEntryRequest{Index: index})
+			return audit.ProveOwnEntry(ctx, &pb.ProveOwnEntryRequest{Index: index, Following: following})
 		}
 
 		path, err := audit.GetInclusionProof(ctx, &pb.GetInclusionProofRequest{Index: index})
@@ -139,9 +139,43 @@ func (l *logs) prove(ctx context.Context, index uint64, exact []byte) (*Proof, e
 	}
 	l.trusted.Store(checkpoint)
 
-	entry, file, err := checkpoint.Prove(response.Entry)
-	if err != nil {
-		return nil, err
+	var proofs []*Proof
+	for _, proven := range trust.SplitRun(response, checkpoint.Tree.N) {
+		entry, file, err := checkpoint.Prove(proven)
+		if err != nil {
+			return nil, err
+		}
+		proofs = append(proofs, &Proof{Origin: checkpoint.Origin, TreeSize: checkpoint.Tree.N, Entry: entry, File: file})
 	}
-	return &Proof{Origin: checkpoint.Origin, TreeSize: checkpoint.Tree.N, Entry: entry, File: file}, nil
+	return proofs, nil
+}
+
+// A batchProof fetches the proofs of a batch's entries once, for all of its receipts.
+type batchProof struct {
+	first, count uint64
+
+	turn   chan struct{} // a lock that a call can give up on
+	proofs []*Proof
+}
+
+func (b *batchProof) prove(ctx context.Context, l *logs, index uint64) (*Proof, error) {
+	// A duplicate names an entry of another batch.
+	if b == nil || index < b.first || index-b.first >= b.count {
+		b = &batchProof{first: index, count: 1, turn: make(chan struct{}, 1)}
+	}
+	select {
+	case b.turn <- struct{}{}:
+		defer func() { <-b.turn }()
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+
+	for known := uint64(len(b.proofs)); known <= index-b.first; known = uint64(len(b.proofs)) {
+		more, err := l.prove(ctx, b.first+known, uint32(b.count-known-1), nil)
+		if err != nil {
+			return nil, err
+		}
+		b.proofs = append(b.proofs, more...)
+	}
+	return b.proofs[index-b.first], nil
 }

@@ -20,6 +20,7 @@ type Receipt struct {
 
 	at    *pb.BatchPosition
 	event []byte
+	batch *batchProof
 }
 
 // A Proof is an entry under a checkpoint that the profile's trust policy accepts.
@@ -54,12 +55,13 @@ func splitResponse(batch *pb.Batch, response *pb.AppendResponse) ([]*Receipt, er
 	}
 
 	receipts := make([]*Receipt, len(batch.Events))
+	proof := &batchProof{first: response.FirstIndex, count: uint64(len(receipts)), turn: make(chan struct{}, 1)}
 	for i, result := range response.Events {
 		at := &pb.BatchPosition{
 			CollectorId: batch.CollectorId, Lane: batch.Lane, Epoch: batch.Epoch, Sequence: batch.Sequence,
 			Offset: uint32(i), Count: uint32(len(receipts)),
 		}
-		receipts[i] = &Receipt{Index: response.FirstIndex + uint64(i), Response: result, at: at, event: batch.Events[i]}
+		receipts[i] = &Receipt{Index: response.FirstIndex + uint64(i), Response: result, at: at, event: batch.Events[i], batch: proof}
 		if receipts[i].Duplicate() {
 			receipts[i].Index = result.DuplicateOf
 		}

@@ -21,6 +21,7 @@
 //! | is unknown here | the ledger's: it is proposed, and the commit recognizes a repeat | `verdicts`, `logged` |
 
 mod action_retry;
+mod approval_watch;
 mod approvals;
 mod dependencies;
 mod fail_open;
@@ -283,6 +284,11 @@ impl Authorizer {
             answer.map_err(ApiError::asking_to_resend)
         };
         until_current(poll).await
+    }
+
+    /// Serves the waits for approvals, and never returns.
+    pub(crate) fn watch_approvals(&self) -> impl Future<Output = ()> + use<> {
+        Arc::clone(&self.approvals.watch).run(Arc::clone(&self.registration))
     }
 
     /// Returns the lanes on which intents are proposed.

@@ -11,30 +11,35 @@ mod issuers;
 pub(crate) mod mcp;
 pub(crate) mod otlp;
 mod review;
-pub(crate) mod waits;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use axum::http::{HeaderMap, header};
 
 use crate::{
+    fair_share::FairShare,
     identity::{
         caller::{Caller, RequestOrigin},
         listener::ListenerCertificate,
         registry::{CallerRegistry, bearer},
         tokens::TokenVerifier,
     },
-    protocol::response::ApiError,
+    protocol::{body_budget::BodyBudget, response::ApiError},
     storage::fault::{Fault, FaultCause},
     tenant::Tenant,
 };
 
 const SUFFIX_BYTES: usize = 8;
 
+/// The places for requests that keep their connection for long: waits for an approval, and streams.
+#[derive(Clone, Debug)]
+pub(crate) struct WaitPlaces(pub(crate) FairShare);
+
 /// The state that all request handlers share.
 pub(crate) struct Relay {
     pub(crate) certificate: Option<ListenerCertificate>,
     pub(crate) callers: CallerRegistry,
+    pub(crate) bodies: BodyBudget,
     pub(crate) tenants: BTreeMap<String, Arc<Tenant>>,
     /// The tenants whose keys are missing or unknown to the ledger, each with the cause.
     pub(crate) unserved: BTreeMap<String, String>,

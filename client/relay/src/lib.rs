@@ -35,6 +35,7 @@ mod authorization;
 mod clock;
 mod config;
 mod delivery;
+mod fair_share;
 mod identity;
 mod in_flight;
 mod ingress;

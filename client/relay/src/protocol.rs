@@ -1,5 +1,6 @@
 //! The JSON bodies of requests and responses, and the readers that bound their size.
 
+pub(crate) mod body_budget;
 pub(crate) mod compression;
 pub(crate) mod json_scan;
 pub(crate) mod report_body;

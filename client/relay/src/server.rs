@@ -1,5 +1,6 @@
 //! The relay as a process: startup, listeners, reloading, health, and the commands for operators.
 
+mod admission;
 pub(crate) mod check;
 mod health;
 mod listeners;
@@ -25,6 +26,7 @@ use crate::{
     config::Config,
     identity::{listener::ListenerCertificate, registry::CallerRegistry, tokens::TokenVerifier},
     ingress::{Relay, mcp::UpstreamServers},
+    protocol::body_budget::BodyBudget,
     tenant::Tenant,
 };
 
@@ -91,13 +93,15 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
 async fn open(config: &Config, tasks: &Supervisor, stop: &CancellationToken) -> Result<Relay> {
     let certificate = ListenerCertificate::open(&config.listen)?;
 
+    let bodies = BodyBudget::default();
+
     // A tenant whose keys are wrong must not stop the agents of the others.
     let mut tenants = BTreeMap::new();
     let mut unserved = BTreeMap::new();
     for tenant_config in &config.tenants {
         let id = tenant_config.id.clone();
         let is_last_candidate = unserved.len() + 1 == config.tenants.len();
-        match Tenant::open(tenant_config, config, tasks, stop).await {
+        match Tenant::open(tenant_config, config, &bodies, tasks, stop).await {
             Ok(tenant) => drop(tenants.insert(id, tenant)),
             Err(error) if error.is::<PrivacyError>() && !is_last_candidate => {
                 tracing::error!(tenant = id, "the tenant is not served: {error}");
@@ -109,6 +113,7 @@ async fn open(config: &Config, tasks: &Supervisor, stop: &CancellationToken) -> 
 
     Ok(Relay {
         certificate,
+        bodies,
         identities: TokenVerifier::new(&config.identities)?,
         mcp: UpstreamServers::new(&config.mcp_servers)?,
         callers: CallerRegistry::new(config),

@@ -19,6 +19,7 @@ use crate::{
     delivery::{forwarder::Forwarder, registration::Registration, staleness::StalenessCheck},
     issuing::TokenIssuer,
     policy::Policy,
+    protocol::body_budget::BodyBudget,
     recording::{
         Recorder,
         queue::EventQueue,
@@ -52,6 +53,8 @@ pub(crate) struct Tenant {
     pub(crate) authorizer: Authorizer,
     pub(crate) shell_tokens: ShellTokens,
     pub(crate) outcomes: Arc<OutcomeRecorder>,
+    /// Of all tenants.
+    pub(crate) bodies: BodyBudget,
     /// Ends with a fault if another relay has taken over.
     forwarding: Mutex<Option<JoinHandle<Option<Fault>>>>,
 }
@@ -62,6 +65,7 @@ impl Tenant {
     pub(crate) async fn open(
         config: &TenantConfig,
         relay: &Config,
+        bodies: &BodyBudget,
         tasks: &Supervisor,
         stop: &CancellationToken,
     ) -> Result<Arc<Self>> {
@@ -150,6 +154,7 @@ impl Tenant {
             issuer: parts.issuer,
             authorizer,
             outcomes,
+            bodies: bodies.clone(),
             forwarding: Mutex::new(Some(tokio::spawn(forward(forwarder, stop.clone())))),
         });
         tenant.spawn_tasks(tasks, telemetry_recorder, stop);
@@ -240,6 +245,7 @@ impl Tenant {
         if self.policy.can_fail_open() {
             tasks.spawn("contained sessions", tenant().refresh_contained_sessions());
         }
+        tasks.spawn("approvals", self.authorizer.watch_approvals());
         tasks.spawn("tool maps", tenant().follow_tool_maps());
         if let Some(file) = self.registration.config.token_key.clone() {
             let issuer = Arc::clone(&self.issuer);

@@ -384,19 +384,26 @@ impl TenantStream {
 
     /// Returns the next batch, which may be empty, or `None` at the end of the log.
     pub async fn next(&mut self, connection: &Connection) -> Result<Option<Vec<LogEntry>>> {
+        let parse = |all: Vec<Vec<u8>>| {
+            all.iter()
+                .map(|it| LogEntry::parse(it))
+                .collect::<Result<_, _>>()
+        };
+        Ok(self.next_exact(connection).await?.map(parse).transpose()?)
+    }
+
+    pub(crate) async fn next_exact(
+        &mut self,
+        connection: &Connection,
+    ) -> Result<Option<Vec<Vec<u8>>>> {
         let response = self
             .responses
             .message()
             .await
             .map_err(|status| anyhow!("{}", status.message()))?;
         if let Some(response) = response {
-            let entries = response
-                .entries
-                .iter()
-                .map(|exact| LogEntry::parse(exact))
-                .collect::<Result<_, _>>()?;
             self.next_index = response.next_index;
-            return Ok(Some(entries));
+            return Ok(Some(response.entries));
         }
 
         // A stream may end only where its log ends.

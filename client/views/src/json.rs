@@ -14,16 +14,21 @@ pub trait Document: Serialize + JsonSchema {
 
     /// Returns the whole document, with `schema` as its first member.
     fn to_json(&self) -> serde_json::Result<serde_json::Value> {
+        serde_json::to_value(self.with_schema())
+    }
+
+    /// The same, for a writer.
+    fn with_schema(&self) -> impl Serialize {
         #[derive(Serialize)]
         struct Envelope<'a, D: ?Sized> {
             schema: &'static str,
             #[serde(flatten)]
             document: &'a D,
         }
-        serde_json::to_value(Envelope {
+        Envelope {
             schema: Self::SCHEMA,
             document: self,
-        })
+        }
     }
 }
 

@@ -50,6 +50,7 @@ pub mod rules;
 mod schema;
 pub mod search;
 pub mod session;
+mod spool;
 pub mod targets;
 pub mod temporary_store;
 pub mod token_key;

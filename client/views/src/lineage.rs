@@ -37,7 +37,10 @@ pub use self::{
     result::{Completeness, LineageLine, QueryResult, QuerySummary},
     usage::{KeyUsage, Usage},
 };
-use crate::{basis::WithBasis, connection::Connection, error::unserved_log, json::Decimal, names};
+use crate::{
+    basis::WithBasis, connection::Connection, error::unserved_log, json::Decimal, names,
+    spool::SpooledEntries,
+};
 
 const PAGE_ENTRIES: u32 = 500;
 
@@ -48,6 +51,17 @@ pub struct ResultPage<'a> {
     pub exact: &'a [Bytes],
     /// The origin of each log.
     pub origins: &'a BTreeMap<u32, String>,
+}
+
+impl ResultPage<'_> {
+    /// Passes on each entry with its exact bytes.
+    pub(crate) fn for_each(
+        &self,
+        mut each: impl FnMut(&LogEntry, &[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let mut entries = self.verified.entries().zip(self.exact);
+        entries.try_for_each(|(entry, exact)| each(entry, exact))
+    }
 }
 
 /// Passes every verified entry that a walk reads to `each`, also the links outside its window. An
@@ -374,16 +388,32 @@ pub async fn entries(
     entries_of_query(window.entries_of(keys), window, connection).await
 }
 
-/// Like [`entries`], without the outcomes that are outside the window or carry none of the keys.
-pub(crate) async fn listed_entries(
+/// Like [`entries`], for any number of them.
+pub(crate) async fn spooled_entries(
     keys: Vec<v1::Key>,
     window: &Window,
     connection: &Connection,
-) -> Result<(Vec<LogEntry>, QueryResult)> {
+) -> Result<(SpooledEntries, QueryResult)> {
+    let mut entries = SpooledEntries::default();
+    let walk = walk_of(window.entries_of(keys));
+    let result = trace(walk, window.purpose.clone(), connection, |page| {
+        page.for_each(|entry, exact| entries.push(entry, exact))
+    });
+    let result = result.await?;
+    Ok((entries, result))
+}
+
+/// Passes the entries of the window that carry one of the keys to `read`, in log order.
+pub(crate) async fn read_listed<T>(
+    keys: Vec<v1::Key>,
+    window: &Window,
+    connection: &Connection,
+    read: impl FnOnce(&mut dyn Iterator<Item = LogEntry>) -> T,
+) -> Result<(T, QueryResult)> {
     // Only a query by keys goes on without an ended log by itself.
     let mut window = window.clone();
-    let (mut entries, result) = loop {
-        let read = entries(keys.clone(), &window, connection).await;
+    let (entries, result) = loop {
+        let read = spooled_entries(keys.clone(), &window, connection).await;
         let missing = read.as_ref().err().and_then(unserved_log);
         let Some(log) = missing.filter(|log| *log < connection.client.newest_log()) else {
             break read?;
@@ -400,11 +430,13 @@ pub(crate) async fn listed_entries(
     };
     let query = &result.summary.question;
     let starts: BTreeSet<_> = query.starts.iter().cloned().collect();
-    entries.retain(|entry| {
-        query.contains(entry.index)
-            && (starts.is_empty() || !EntryKeys::from_entry(entry).carried.is_disjoint(&starts))
-    });
-    Ok((entries, result))
+    let is_listed = |entry: &LogEntry| {
+        starts.is_empty() || !EntryKeys::from_entry(entry).carried.is_disjoint(&starts)
+    };
+    let value = entries.read(&(query.from.0..query.to.0), |all| {
+        read(&mut all.filter(is_listed))
+    })?;
+    Ok((value, result))
 }
 
 /// Returns the verified entries of a query, in log order. `window` gives the query's purpose.

@@ -2,7 +2,7 @@
 //!
 //! Invariant: no verdict becomes milder, neither now nor when the true time reaches the false one.
 
-use crate::events::facts::day_counters::{self, CounterRow, QueueRow};
+use crate::events::facts::day_counters::{self, CounterRow};
 use crate::ids::UnixNanos;
 use proofline_proto::v1;
 use prost::Message;
@@ -111,14 +111,6 @@ pub(super) fn redate_rows(
                 .hours
                 .iter_mut()
                 .for_each(|it| it.hour = it.hour.min(hour));
-        },
-    )?;
-    rewrite(
-        writes,
-        Table::Members,
-        &[Set::DayQueues as u8],
-        |queue: &mut QueueRow| {
-            queue.overflow_hour = queue.overflow_hour.min(Some(hour));
         },
     )?;
 

@@ -9,6 +9,7 @@ use proofline_proto::v1::{self, EntryKind, command::Action, entry_core::Body};
 use proofline_proto::{logs, relayed::is_lost_directory};
 use prost::bytes::Bytes;
 
+use super::plain_calls::PlainCalls;
 use super::sample::{PayloadReader, Sessions};
 use super::{Audit, Difference, layout2};
 use crate::control::{Control, Topic};
@@ -89,6 +90,29 @@ impl<'a> AuditBuilder<'a> {
         }
     }
 
+    /// Reads a record's entries ahead, if its layout has a row for every call.
+    pub(crate) fn set_plain_calls_aside<I: Iterator<Item = LogEntry>>(
+        &mut self,
+        entries: impl Fn() -> I,
+    ) {
+        if self.audit.scope.layout == 0 && self.audit.has_calls_table() {
+            // The layout of a draft depends on it.
+            let newest = entries().map(|entry| apply_version(&entry)).max();
+            self.audit.apply_version = newest.unwrap_or(0);
+        }
+        let audit = &self.audit;
+        if !audit.has_call_records() {
+            return;
+        }
+
+        let placed = |entry: LogEntry| match audit.proof.placement(&entry, &audit.query) {
+            Placement::After => None,
+            placement => Some((entry, placement == Placement::Within)),
+        };
+        let listed = self.lists.entries(0..u64::MAX).map(|(entry, _)| entry);
+        self.audit.plain = PlainCalls::find(|| entries().filter_map(placed), listed);
+    }
+
     /// Adds the next entry, and returns whether it is evidence for the file's topics. Other entries
     /// only support a proof or a table.
     pub(crate) fn add(&mut self, entry: &LogEntry, exact: &Bytes) -> bool {
@@ -103,17 +127,11 @@ impl<'a> AuditBuilder<'a> {
             logs::split(&genesis.origin).0.clone_into(&mut audit.ledger);
             audit.founded_unix_ns = audit.proof.earliest(entry);
         }
-        audit.apply_version = audit
-            .apply_version
-            .max(match (&entry.body, action_of(entry)) {
-                (Body::Genesis(genesis), _) => genesis.apply_version,
-                (_, Some(Action::RaiseApplyVersion(raise))) => raise.to,
-                _ => 0,
-            });
+        audit.apply_version = audit.apply_version.max(apply_version(entry));
         audit.has_own_entry |=
             tenant.as_ref() == Some(&audit.query.tenant_id) && kinds != [EntryKind::Read];
         if audit.scope.sample.is_some() {
-            self.sessions.add(entry, exact);
+            self.sessions.add(entry);
         }
 
         // A review is signed off after its period. Nothing else counts from then.
@@ -149,7 +167,12 @@ impl<'a> AuditBuilder<'a> {
         is_within && self.add_within(entry, &kinds)
     }
 
-    pub(crate) fn finish(mut self, payloads: PayloadReader<'_>) -> Audit {
+    /// `record` has the entries that were added, by their indexes. Only a sample reads it.
+    pub(crate) fn finish(
+        mut self,
+        record: impl Iterator<Item = (u64, Bytes)>,
+        payloads: PayloadReader<'_>,
+    ) -> Audit {
         self.add_listed(u64::MAX);
         self.end_time_without_rules(None);
         let mut audit = self.audit;
@@ -166,6 +189,9 @@ impl<'a> AuditBuilder<'a> {
 
         let (population, drawn) = audit.draw();
         audit.population = population;
+        let listed = self.lists.entries(0..u64::MAX);
+        let listed = listed.map(|(entry, exact)| (entry.index.0, exact.clone()));
+        self.sessions.load(&drawn, record.chain(listed));
         (audit.sample, audit.with_content) =
             self.sessions.chains(&drawn, &audit.approvals, payloads);
         audit.approvals.forget_before(context.start);
@@ -205,13 +231,13 @@ impl<'a> AuditBuilder<'a> {
         let window = self.next_index.min(covered)..before.min(covered);
         self.next_index = before.saturating_add(1);
 
-        for (entry, exact) in lists
+        for (entry, _) in lists
             .entries(window)
             .filter(|(entry, _)| entry.event.is_some())
         {
             let audit = &self.audit;
             if audit.scope.sample.is_some() {
-                self.sessions.add(&entry, exact);
+                self.sessions.add(&entry);
             }
             match audit.proof.placement(&entry, &audit.query) {
                 Placement::After => (),
@@ -275,7 +301,10 @@ impl<'a> AuditBuilder<'a> {
             audit.add_statements(entry, is_within);
         }
         if audit.has(Difference::CallFold) {
-            return audit.add_to_fold(entry, is_within);
+            if !audit.plain.has(entry) {
+                audit.add_to_fold(entry, is_within);
+            }
+            return;
         }
 
         let quantities = call::event_body(entry)
@@ -384,5 +413,14 @@ impl Audit {
             .iter()
             .chain(&self.proof.unproven);
         unproven.any(|stretch| matches!(stretch, Unproven::Log(_)))
+    }
+}
+
+/// Returns the apply version that an entry sets; 0 if none.
+fn apply_version(entry: &LogEntry) -> u32 {
+    match (&entry.body, action_of(entry)) {
+        (Body::Genesis(genesis), _) => genesis.apply_version,
+        (_, Some(Action::RaiseApplyVersion(raise))) => raise.to,
+        _ => 0,
     }
 }

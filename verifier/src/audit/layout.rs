@@ -71,6 +71,8 @@ differences! {
     6 => {
         /// A pack lists who approved a call for which group.
         ApproversTable,
+        /// The evidence for a control counts the blocked calls that a target saw run.
+        TargetRunsInControls,
 
         /// A call is one row however often it was asked for, and the sample is drawn from these rows.
         WholeCalls,

@@ -18,17 +18,9 @@ impl Audit {
     pub(super) fn further_tables(&self) -> Vec<Table> {
         let start = self.proof.context.start.index;
         let in_pack = |difference| self.scope.pack && self.has(difference);
-        let has_records = self.has(Difference::WholeCalls);
 
         let tables = [
-            self.has_calls_table().then(|| {
-                if has_records {
-                    self.call_records()
-                } else {
-                    self.calls_table()
-                }
-            }),
-            (self.has_calls_table() && has_records).then(|| self.call_resources()),
+            (self.has_calls_table() && !self.has_call_records()).then(|| self.calls_table()),
             (self.has(Difference::ApproversTable) && self.topics.contains(&Topic::Approvals))
                 .then(|| self.approvers()),
             in_pack(Difference::SettingsTable).then(|| self.settings.table(start)),

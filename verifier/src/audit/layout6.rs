@@ -6,20 +6,129 @@ use std::collections::BTreeSet;
 use proofline_proofs::internal::{ListReader, MissingList, ProvenLists};
 use proofline_proofs::{EntryIndex, sample_positions};
 
-use super::tables::{Table, optional};
+use super::tables::{Table, optional, write_record};
 use super::{Audit, Difference};
 use crate::model::call_record::CallRecord;
 use crate::model::fold::{Call, Calls};
 
-impl Audit {
-    pub(super) fn call_records(&self) -> Table {
-        let calls = self.folded.calls.whole();
-        let rows = self.records(&calls).filter_map(|it| it.cells());
-        Table {
-            name: "calls",
-            columns: CallRecord::COLUMNS.into(),
-            rows: rows.map(Vec::from).collect(),
+/// A longer table of calls continues in a further file.
+const FILE_BYTES_MAX: usize = 64 << 20;
+
+pub(super) type Row = Vec<String>;
+
+#[derive(Clone, Copy)]
+pub(super) enum CallTable {
+    Calls,
+    Resources,
+}
+
+impl CallTable {
+    pub(super) const ALL: [Self; 2] = [Self::Calls, Self::Resources];
+
+    /// Returns the rows of one call.
+    pub(super) fn rows(self, record: &CallRecord<'_>) -> Vec<Row> {
+        if let Self::Calls = self {
+            return Vec::from_iter(record.cells().map(Vec::from));
         }
+
+        let CallRecord {
+            head, call, start, ..
+        } = *record;
+        let entry = optional(call.first_reports().next().map(|it| it.index));
+        let ends = call.ends.iter().filter(|end| end.index >= start);
+        let of_results: BTreeSet<_> = ends.flat_map(|end| &end.resources).collect();
+        let row = |resource: String| {
+            let is_asked = head.resources.contains(&resource) && !record.is_carried_over;
+            let is_in_result = of_results.contains(&resource);
+            (is_asked || is_in_result).then(|| {
+                vec![
+                    entry.clone(),
+                    resource,
+                    is_asked.to_string(),
+                    is_in_result.to_string(),
+                ]
+            })
+        };
+        head.with_results(call)
+            .into_iter()
+            .filter_map(row)
+            .collect()
+    }
+
+    fn heading(self) -> Table {
+        let (name, columns) = match self {
+            Self::Calls => ("calls", CallRecord::COLUMNS.into()),
+            Self::Resources => (
+                "call-resources",
+                vec!["entry", "resource", "asked", "in_result"],
+            ),
+        };
+        Table {
+            name,
+            columns,
+            rows: Vec::new(),
+        }
+    }
+}
+
+/// Fills one file after the other. Each has the heading, and there is at least one.
+fn files(
+    heading: Table,
+    lines: impl Iterator<Item = String>,
+    bytes_max: usize,
+) -> impl Iterator<Item = (String, String)> {
+    let mut lines = lines.peekable();
+    (1..).map_while(move |number| {
+        let (path, first) = match number {
+            1 => (heading.path(), lines.next()),
+            _ => (
+                format!("tables/{}-{number}.csv", heading.name),
+                Some(lines.next()?),
+            ),
+        };
+
+        let mut file = heading.csv() + &first.unwrap_or_default();
+        while let Some(line) = lines.next_if(|it| file.len() + it.len() <= bytes_max) {
+            file.push_str(&line);
+        }
+        Some((path, file))
+    })
+}
+
+impl Audit {
+    /// Returns the name and the content of each file of the tables of calls.
+    pub(super) fn call_files(&self) -> impl Iterator<Item = (String, String)> {
+        self.call_tables().flat_map(|(heading, rows)| {
+            let line = |row: Row| {
+                let mut line = String::new();
+                write_record(&mut line, &row);
+                line
+            };
+            files(heading, rows.map(line), FILE_BYTES_MAX)
+        })
+    }
+
+    /// Returns each table of calls without rows, and then its rows.
+    pub(super) fn call_tables(&self) -> impl Iterator<Item = (Table, impl Iterator<Item = Row>)> {
+        let tables = CallTable::ALL.into_iter();
+        tables.filter(|_| self.has_call_records()).map(|table| {
+            let calls = self.folded.calls.whole();
+            let rows_of = |it: CallRecord<'_>| (it.call.first.unwrap_or(u64::MAX), table.rows(&it));
+            let others = Vec::from_iter(self.records(&calls).map(rows_of));
+
+            let mut others = others.into_iter().peekable();
+            let mut plain = self.plain.rows(table).peekable();
+            let merged = std::iter::from_fn(move || {
+                let next = plain.peek().map_or(u64::MAX, |(first, _)| *first);
+                let other = others.next_if(|(first, _)| *first <= next);
+                other.or_else(|| plain.next())
+            });
+            (table.heading(), merged.flat_map(|(_, rows)| rows))
+        })
+    }
+
+    pub(super) fn has_call_records(&self) -> bool {
+        self.has(Difference::WholeCalls) && self.has_calls_table()
     }
 
     pub(super) fn approvers(&self) -> Table {
@@ -40,37 +149,6 @@ impl Audit {
                 ("decision_entry", &|(_, it)| it.entry_index.to_string()),
             ],
         )
-    }
-
-    pub(super) fn call_resources(&self) -> Table {
-        let calls = self.folded.calls.whole();
-        let mut rows = Vec::new();
-        for record in self.records(&calls) {
-            let CallRecord {
-                head, call, start, ..
-            } = record;
-            let ends = call.ends.iter().filter(|end| end.index >= start);
-            let of_results: BTreeSet<_> = ends.flat_map(|end| &end.resources).collect();
-
-            for resource in head.with_results(call) {
-                let is_asked = head.resources.contains(&resource) && !record.is_carried_over;
-                let is_in_result = of_results.contains(&resource);
-                if is_asked || is_in_result {
-                    rows.push(vec![
-                        optional(call.first_reports().next().map(|it| it.index)),
-                        resource,
-                        is_asked.to_string(),
-                        is_in_result.to_string(),
-                    ]);
-                }
-            }
-        }
-
-        Table {
-            name: "call-resources",
-            columns: vec!["entry", "resource", "asked", "in_result"],
-            rows,
-        }
     }
 
     /// Returns the size of the population, and the position and the entry of each sampled call.
@@ -98,7 +176,9 @@ impl Audit {
                 .records(&calls)
                 .filter(|it| !it.is_carried_over)
                 .filter_map(|it| Some(it.call.first_reports().next()?.index));
-            let firsts = Vec::from_iter(firsts.filter(|index| *index < end));
+            let firsts = firsts.chain(self.plain.firsts.iter().copied());
+            let mut firsts = Vec::from_iter(firsts.filter(|index| *index < end));
+            firsts.sort_unstable();
 
             let size = firsts.len() as u64;
             let positions = sample_positions(&self.query.tenant_id, &asked.seed, size, asked.size);
@@ -149,7 +229,7 @@ impl Audit {
     pub(super) fn missing_for_earlier_calls(&self, lists: &ProvenLists) -> Vec<MissingList> {
         let mut reader = ListReader::new(lists);
         let start = self.proof.context.start.index;
-        let has_records = self.has(Difference::WholeCalls) && self.has_calls_table();
+        let has_records = self.has_call_records();
 
         for attempt in self.folded.calls.attempts().filter(|_| has_records) {
             let ends_in_period = attempt.ends.iter().any(|end| end.index >= start);
@@ -202,5 +282,30 @@ impl Audit {
                 now_ns: self.end_ns(),
             })
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_table_continues_in_further_files() {
+        let split = |lines: &[&str]| {
+            let heading = CallTable::Resources.heading();
+            let (empty, lines) = (heading.csv(), lines.iter().map(|it| (*it).to_owned()));
+            let files = files(heading, lines, empty.len() + 4);
+            Vec::from_iter(files.map(|(name, text)| name + " " + &text[empty.len()..]))
+        };
+
+        assert_eq!(split(&[]), ["tables/call-resources.csv "]);
+        assert_eq!(
+            split(&["ab", "cd", "efghi", "j"]),
+            [
+                "tables/call-resources.csv abcd",
+                "tables/call-resources-2.csv efghi",
+                "tables/call-resources-3.csv j"
+            ]
+        );
     }
 }

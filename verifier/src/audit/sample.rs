@@ -2,7 +2,7 @@
 //!
 //! A link that is shown is proven to be in the log. One that is not shown is only not in the file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proofs::{Disclosure, EntryIndex, LogEntry};
 use proofline_proto::content::ContentKind;
@@ -56,14 +56,19 @@ pub(super) struct Excerpt {
     pub(super) readable: String,
 }
 
-/// The events of the file by session, unparsed because few are needed.
+/// The events of the file by session. Few are needed, so they are read again once the sample is drawn.
 #[derive(Debug)]
 pub(super) struct Sessions {
     quantities: fn(&Body) -> Quantities,
     /// How the layout ranks the outcomes of a call; `None` if it leaves that to the fold.
     outcome_rank: Option<fn(&v1::ActionOutcome) -> u8>,
-    events: BTreeMap<String, Vec<Bytes>>,
+    events: BTreeMap<String, Vec<u64>>,
+    /// The first parent that each session names.
+    parents: BTreeMap<String, String>,
+    /// The session of each sampled action.
     of_action: BTreeMap<EntryIndex, String>,
+    /// The events of those sessions, and of the ones above them.
+    loaded: BTreeMap<u64, Bytes>,
 }
 
 impl Sessions {
@@ -79,11 +84,13 @@ impl Sessions {
             },
             quantities: audit.quantities(),
             events: BTreeMap::new(),
+            parents: BTreeMap::new(),
             of_action: BTreeMap::new(),
+            loaded: BTreeMap::new(),
         }
     }
 
-    pub(super) fn add(&mut self, entry: &LogEntry, exact: &Bytes) {
+    pub(super) fn add(&mut self, entry: &LogEntry) {
         let session = match &entry.session {
             _ if entry.event.is_none() => return,
             Some(place) => place.session_id.clone(),
@@ -91,10 +98,45 @@ impl Sessions {
             None => format!("\n{}", entry.index),
         };
 
-        if call::intent(entry).is_some() {
-            self.of_action.insert(entry.index, session.clone());
+        let named = entry.event.as_ref().and_then(|it| it.session.as_ref());
+        if let Some(named) = named.filter(|it| !it.parent_session_id.is_empty()) {
+            let parent = self.parents.entry(session.clone());
+            parent.or_insert_with(|| named.parent_session_id.clone());
         }
-        self.events.entry(session).or_default().push(exact.clone());
+        self.events.entry(session).or_default().push(entry.index.0);
+    }
+
+    /// Keeps those of the entries that the chains of a sample may have.
+    pub(super) fn load(
+        &mut self,
+        sample: &[(u64, EntryIndex)],
+        entries: impl Iterator<Item = (u64, Bytes)>,
+    ) {
+        let sampled = BTreeSet::from_iter(sample.iter().map(|(_, index)| index.0));
+        for (session, events) in &self.events {
+            let actions = events.iter().filter(|index| sampled.contains(index));
+            self.of_action
+                .extend(actions.map(|index| (EntryIndex(*index), session.clone())));
+        }
+
+        let lineages = self.of_action.values().flat_map(|it| self.lineage(it));
+        let wanted = BTreeSet::from_iter(lineages.flatten().copied());
+        let entries = entries.filter(|(index, _)| wanted.contains(index));
+
+        // A slice would keep its whole page in memory.
+        let copied = entries.map(|(index, exact)| (index, Bytes::copy_from_slice(&exact)));
+        if !wanted.is_empty() {
+            self.loaded = copied.collect();
+        }
+    }
+
+    /// Returns the events of a session, and of each one above it.
+    fn lineage<'a>(&'a self, session: &'a str) -> impl Iterator<Item = &'a Vec<u64>> {
+        std::iter::successors(Some(session), |it| {
+            self.parents.get(*it).map(String::as_str)
+        })
+        .take(ANCESTORS_MAX + 1)
+        .map_while(|session| self.events.get(session))
     }
 
     /// Returns the sampled actions, and the entries of all their chains.
@@ -132,7 +174,7 @@ impl Sessions {
     ) -> Option<SampledAction> {
         let entries = self.with_ancestors(self.of_action.get(&index)?, index);
         let entry_at = |index| entries.iter().find(|entry| entry.index == index);
-        let action = entry_at(index)?;
+        let action = entry_at(index).filter(|it| call::intent(it).is_some())?;
 
         let links = explain(&entries, index).ok()?.links;
         let link = |wanted| {
@@ -175,26 +217,16 @@ impl Sessions {
         let is_prompt = |entry: &LogEntry| {
             entry.index < action && matches!(call::event_body(entry), Some(Body::IntentDeclared(_)))
         };
-        let parent_of = |entry: &LogEntry| {
-            let parent = &entry.event.as_ref()?.session.as_ref()?.parent_session_id;
-            (!parent.is_empty()).then(|| parent.clone())
-        };
 
         let mut entries = Vec::new();
-        let mut next = Some(session.to_owned());
-        for _ in 0..=ANCESTORS_MAX {
-            let Some(stored) = next.and_then(|session| self.events.get(&session)) else {
-                break;
-            };
-            let own: Vec<_> = stored
-                .iter()
-                .filter_map(|exact| LogEntry::parse(exact).ok())
-                .collect();
-            next = own
-                .iter()
-                .find_map(parent_of)
-                .filter(|_| !own.iter().any(is_prompt));
+        for events in self.lineage(session) {
+            let own = events.iter().filter_map(|index| self.loaded.get(index));
+            let own = Vec::from_iter(own.filter_map(|exact| LogEntry::parse(exact).ok()));
+            let has_prompt = own.iter().any(is_prompt);
             entries.extend(own);
+            if has_prompt {
+                break;
+            }
         }
         entries
     }

@@ -168,7 +168,7 @@ fn signers(decision: Option<&v1::OperatorDecision>) -> String {
 
 /// Writes one record of RFC 4180. A cell that a spreadsheet would run as a formula gets a leading
 /// apostrophe.
-fn write_record(csv: &mut String, cells: &[impl AsRef<str>]) {
+pub(super) fn write_record(csv: &mut String, cells: &[impl AsRef<str>]) {
     for (position, cell) in cells.iter().map(AsRef::as_ref).enumerate() {
         csv.push_str(if position == 0 { "\"" } else { ",\"" });
         if cell.starts_with(['=', '+', '-', '@', '\t', '\r']) {

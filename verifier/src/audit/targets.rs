@@ -9,6 +9,7 @@ use proofline_proto::v1::{self, Dimension, Vantage, entry_core::Body};
 
 use super::tables::{RanRow, Table, optional, time, words};
 use super::{Audit, Difference};
+use crate::control::Topic;
 use crate::model::call::{self, BlockedCall};
 use crate::model::targets::{
     AccessClass, Lookup, ReconciledAccess, Reconciler, Source, SourceTally,
@@ -200,9 +201,15 @@ impl Audit {
         self.calls.ran.sort_by_key(|ran| ran.outcome);
     }
 
+    fn reads_target_logs(&self) -> bool {
+        let counts_runs = |topic: &Topic| matches!(topic, Topic::Refusals | Topic::Access);
+        self.scope.pack
+            || (self.has(Difference::TargetRunsInControls) && self.topics.iter().any(counts_runs))
+    }
+
     /// Returns whether the file leaves out logs of targets that a pack would reconcile.
     pub(super) fn omits_target_logs(&self) -> bool {
-        !self.scope.pack
+        !self.reads_target_logs()
             && self.has(Difference::TargetLogs)
             && self.targets.collectors.values().any(|is_shared| !is_shared)
     }
@@ -226,7 +233,7 @@ impl Audit {
                 value: id.clone(),
             })
             .collect();
-        if starts.is_empty() || !self.scope.pack {
+        if starts.is_empty() || !self.reads_target_logs() {
             return walks;
         }
 
@@ -289,10 +296,7 @@ fn served_call(
     lists: &ProvenLists,
 ) -> Option<RanRow> {
     let record = &access.record;
-    if matches!(
-        record.status,
-        v1::OutcomeStatus::Denied | v1::OutcomeStatus::Failed
-    ) {
+    if !record.is_served() {
         return None;
     }
 

@@ -106,19 +106,22 @@ impl AgentAccess {
         entries: impl IntoIterator<Item = &'a LogEntry>,
         grants: &Grants,
     ) -> Self {
-        Self::with_targets(entries, grants, &BTreeSet::new())
+        let mut access = Self::default();
+        access.add_entries(entries, grants, &BTreeSet::new());
+        access
     }
 
-    /// The same, given the first reports of the blocked calls that a target has seen run.
-    pub fn with_targets<'a>(
+    /// Adds all entries of some calls. `seen_run` has the first reports of the blocked calls that a
+    /// target has seen run.
+    pub fn add_entries<'a>(
+        &mut self,
         entries: impl IntoIterator<Item = &'a LogEntry>,
         grants: &Grants,
         seen_run: &BTreeSet<u64>,
-    ) -> Self {
+    ) {
         let entries = Vec::from_iter(entries);
         let calls = Calls::from_iter(entries.iter().copied());
 
-        let mut access = Self::default();
         for entry in entries {
             let (Some(class), Some(intent), Some(attempt)) = (
                 call::class(entry),
@@ -146,12 +149,11 @@ impl AgentAccess {
                     attempt.fate()
                 },
             };
-            access.count(&call, grants);
+            self.count(&call, grants);
             if call.fate == Fate::Ran {
-                access.add_details(entry, attempt, grants);
+                self.add_details(entry, attempt, grants);
             }
         }
-        access
     }
 
     /// Moves a call from where its activity has counted it to where it belongs.

@@ -18,6 +18,7 @@
 //! verdict is the denial, and it ran despite the block.
 
 mod call;
+mod groups;
 mod part;
 mod whole;
 
@@ -26,6 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proofline_proofs::LogEntry;
 
 pub use self::call::{Approval, Call, Fate};
+pub use self::groups::CallGrouper;
 pub use self::part::{Answer, End, Part, Report};
 pub use self::whole::WholeCalls;
 

@@ -123,6 +123,7 @@ impl AuditFile<'_> {
             &self.record.lists,
             exported_unix_ns,
         );
+        builder.set_plain_calls_aside(|| self.record.pages().flatten().map(|(entry, _)| entry));
         let mut released = (scope.layout == layout1::AUDIT_LAYOUT)
             .then(|| layout1::AuditBuilder::new(scope.clone(), proof.clone()));
 
@@ -160,7 +161,7 @@ impl AuditFile<'_> {
                 .map_or(Disclosure::Absent, |listed| listed.get(index, commitment))
         };
         (
-            builder.finish(&read),
+            builder.finish(self.record.exact_entries(), &read),
             released.map(|released| released.finish(exported_unix_ns, &read)),
         )
     }

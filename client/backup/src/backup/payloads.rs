@@ -229,7 +229,7 @@ struct PayloadRun<'a> {
     store: PayloadStore,
     entries: ArchivedEntries,
     destroys_lost: bool,
-    /// Read only if the nodes no longer keep some payload. `None` if that failed.
+    /// Read on first use. `None` if that failed.
     history: OnceCell<Option<PayloadHistory>>,
     unreadable: UnreadableObjects,
     /// The first failure to read entries.
@@ -364,6 +364,15 @@ impl PayloadRun<'_> {
             Segment::default(),
         );
 
+        // A node records the read before it gives a payload, so it knows all entries of the backup.
+        let times = wanted.iter().map(|payload| payload.committed_unix_ns);
+        let known = v1::PayloadSegment {
+            tenant_id: tenant.to_owned(),
+            kept_at: self.entries.end(),
+            oldest_unix_ns: times.min().unwrap_or(0),
+            ..Default::default()
+        };
+
         for payload in wanted {
             let index = payload.index;
             let digest = payload.commitment.digest.clone();
@@ -412,9 +421,10 @@ impl PayloadRun<'_> {
             added.map_err(at(&self.store.files.root))?;
 
             if segment.sealed.len() >= SEGMENT_BYTES {
-                self.store.add(std::mem::take(&mut segment), Some(tenant))?;
+                self.store
+                    .add(std::mem::take(&mut segment), known.clone())?;
             }
         }
-        self.store.add(segment, Some(tenant))
+        self.store.add(segment, known)
     }
 }

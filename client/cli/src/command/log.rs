@@ -31,9 +31,9 @@ pub(super) async fn run(
     format: OutputFormat,
 ) -> Result<CommandOutput> {
     match command {
-        LogCommand::Calls(arguments) => calls::run(*arguments, connection).await,
+        LogCommand::Calls(arguments) => calls::run(*arguments, connection, format).await,
         LogCommand::Query(arguments) => match arguments.as_calls() {
-            Some(arguments) => calls::run(arguments, connection).await,
+            Some(arguments) => calls::run(arguments, connection, format).await,
             None => lineage::run((*arguments).into(), connection, format).await,
         },
         LogCommand::Show(arguments) => show::run(&arguments, connection).await,

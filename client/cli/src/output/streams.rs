@@ -8,6 +8,8 @@ use std::{
 
 use anstream::adapter::strip_str;
 
+const PIECE_BYTES: usize = 64 << 10;
+
 /// Like `eprint!`, with colours only on a terminal.
 macro_rules! err {
     ($($format:tt)*) => { $crate::output::streams::print_message(format_args!($($format)*)) };
@@ -68,6 +70,34 @@ pub(crate) fn print_text(text: &str) -> io::Result<()> {
             output.flush()
         }
     })
+}
+
+/// Prints a long text in pieces of whole lines. `escape` makes each safe for a terminal.
+pub(crate) fn print_piecewise(
+    escape: fn(&str) -> String,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
+    struct Pieces(Vec<u8>, fn(&str) -> String);
+
+    impl Write for Pieces {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.extend_from_slice(bytes);
+            if self.0.len() >= PIECE_BYTES && bytes.ends_with(b"\n") {
+                self.flush()?;
+            }
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            print_text(&self.1(&String::from_utf8_lossy(&std::mem::take(
+                &mut self.0,
+            ))))
+        }
+    }
+
+    let mut pieces = Pieces(Vec::new(), escape);
+    write(&mut pieces)?;
+    pieces.flush()
 }
 
 pub(crate) fn print_message(message: fmt::Arguments<'_>) {

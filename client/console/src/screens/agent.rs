@@ -22,18 +22,20 @@ use proofline_views::{
     clock::now_ns,
     containment::ContainmentIndex,
     review::{TenantGrants, WITHOUT_HISTORY},
+    targets::TargetReport,
 };
 
 use crate::{
     chart,
     containment_state::decide,
-    context::RequestContext,
+    context::{PURPOSE, RequestContext},
     html::{self, Tone, badge, panel, table, text, text_or, time, words},
     icon::Icon,
     indexed::IndexPart,
     layout::PageContent,
     loadable::Loadable,
     params::QueryParams,
+    targets,
     trace::LineageTrace,
     view::{Screen, View},
 };
@@ -59,6 +61,8 @@ pub(super) struct AgentScreen {
     /// Where the review begins.
     from_unix_ns: Option<u64>,
     lineage: LineageTrace,
+    /// Read only if it has a blocked call.
+    targets: Option<TargetReport>,
 }
 
 /// Returns `None` for all time, also if the index cannot tell.
@@ -128,7 +132,18 @@ impl Screen for AgentScreen {
             .and("direction", "none")
             .and("depth", 0)
             .and("from", view.read(Self::review_start));
-        view.trace(|screen| &mut screen.lineage, &query).await
+        view.trace(|screen| &mut screen.lineage, &query).await?;
+
+        let first_block = view.read(|screen| {
+            let mut entries = screen.lineage.entries.values();
+            Some(entries.find(|it| call::is_blocked(it))?.committed_unix_ns)
+        });
+        if let Some(since_ns) = first_block {
+            let reading = views::targets::since(since_ns, &view.tenant, PURPOSE, view.connection());
+            let report = targets::in_time(reading).await?;
+            view.update(|screen| screen.targets = report);
+        }
+        Ok(())
     }
 
     async fn tick(view: &View<Self>) {
@@ -198,6 +213,7 @@ impl Screen for AgentScreen {
             }
             (self.rules(at))
             (self.purposes.show(|known| self.review(at, known)))
+            @if let Some(report) = &self.targets { (targets::sources(report)) }
         };
 
         let body = html! {
@@ -397,8 +413,14 @@ impl AgentScreen {
             index: u64::MAX,
             unix_ns: now_ns(),
         };
-        let review = &AccessReview::from_entries(entries.clone(), &known.grants, now);
-        let access = AgentAccess::from_entries(entries, &known.grants);
+        let seen_run = self
+            .targets
+            .iter()
+            .flat_map(TargetReport::blocked_runs)
+            .collect();
+        let mut access = AgentAccess::default();
+        access.add_entries(entries.clone(), &known.grants, &seen_run);
+        let review = &AccessReview::from_access(&access, entries, &known.grants, now);
 
         // Without any purpose there is one finding, and the rows only list what was used.
         let ungranted = if review.purposes.is_empty() {
@@ -422,11 +444,10 @@ impl AgentScreen {
         ];
 
         let granted_tools = access.granted_tools(&known.grants, now);
-        let violations = self
-            .lineage
-            .calls()
-            .iter()
-            .filter(|it| it.run_despite_block().is_some());
+        let violations = self.lineage.calls().iter().filter(|it| {
+            it.run_despite_block().is_some()
+                || it.reports.iter().any(|it| seen_run.contains(&it.index))
+        });
         let violated = violations
             .filter_map(|it| call::intent(self.lineage.entries.get(&it.reports.first()?.index)?));
         let violated = BTreeSet::from_iter(violated.map(call::tool_name));

@@ -179,15 +179,7 @@ async fn find(view: &View<CallsScreen>) -> Result<Calls> {
         screen.targets = None;
     });
 
-    if view.query.get("verify").is_some() {
-        let table = Box::pin(calls::query(
-            &view.tenant,
-            &filter,
-            PURPOSE,
-            view.connection(),
-            || (),
-        ))
-        .await?;
+    if let Some(table) = call_table::queried(view, &filter).await? {
         view.count_entries(table.calls.len());
         return Ok(Calls::Queried(Box::new(table)));
     }
@@ -250,9 +242,12 @@ impl CallsScreen {
 
         let (shown, links) = at.pages("page", table.calls.len());
         let body = html! {
-            (self.actions(at, &calls::count_in_words(table.total.0, table.possible_repeats.0)))
+            (self.actions(at, &calls::count_in_words(table.calls.len() as u64, table.possible_repeats.0)))
             @if let Some(problem) = problem { (html::note(Tone::Open, text(&html::sentence(&problem)))) }
-            (call_table::table(at, table.calls.get(shown).unwrap_or_default(), |_| false))
+            @match table.calls.page(shown) {
+                Ok(rows) => (call_table::table(at, &rows, |_| false)),
+                Err(error) => (at.error(&error)),
+            }
             (links)
             @if let Some(report) = &table.targets { (targets::sources(report)) }
         };

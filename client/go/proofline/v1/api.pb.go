@@ -6068,6 +6068,7 @@ type ProveOwnEntryRequest struct {
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	CollectorId   string                 `protobuf:"bytes,2,opt,name=collector_id,json=collectorId,proto3" json:"collector_id,omitempty"` // with `request_key`: the caller's
 	RequestKey    []byte                 `protobuf:"bytes,3,opt,name=request_key,json=requestKey,proto3" json:"request_key,omitempty"`    // an event with this key counts as its own too, if it could have recorded that
+	Following     uint32                 `protobuf:"varint,4,opt,name=following,proto3" json:"following,omitempty"`                       // also prove up to this many of the next entries, such as the rest of a batch
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6123,10 +6124,19 @@ func (x *ProveOwnEntryRequest) GetRequestKey() []byte {
 	return nil
 }
 
+func (x *ProveOwnEntryRequest) GetFollowing() uint32 {
+	if x != nil {
+		return x.Following
+	}
+	return 0
+}
+
 type ProveOwnEntryResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Entry         *ProvenEntry           `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`
-	Checkpoint    []byte                 `protobuf:"bytes,2,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // the signed note of the tree that the path leads to
+	Checkpoint    []byte                 `protobuf:"bytes,2,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`             // the signed note of the tree that the path leads to
+	Following     [][]byte               `protobuf:"bytes,3,rep,name=following,proto3" json:"following,omitempty"`               // the next entries, as far as they are of the same collector and fit into 2 MiB. None from 0.6.0
+	LastPath      [][]byte               `protobuf:"bytes,4,rep,name=last_path,json=lastPath,proto3" json:"last_path,omitempty"` // the path of the last of those. With the first path, it gives the paths of all
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6171,6 +6181,20 @@ func (x *ProveOwnEntryResponse) GetEntry() *ProvenEntry {
 func (x *ProveOwnEntryResponse) GetCheckpoint() []byte {
 	if x != nil {
 		return x.Checkpoint
+	}
+	return nil
+}
+
+func (x *ProveOwnEntryResponse) GetFollowing() [][]byte {
+	if x != nil {
+		return x.Following
+	}
+	return nil
+}
+
+func (x *ProveOwnEntryResponse) GetLastPath() [][]byte {
+	if x != nil {
+		return x.LastPath
 	}
 	return nil
 }
@@ -11253,17 +11277,20 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\n" +
 	"checkpoint\x18\x03 \x01(\fR\n" +
 	"checkpoint\x12\x1b\n" +
-	"\tleaf_hash\x18\x04 \x01(\fR\bleafHash\"p\n" +
+	"\tleaf_hash\x18\x04 \x01(\fR\bleafHash\"\x8e\x01\n" +
 	"\x14ProveOwnEntryRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12!\n" +
 	"\fcollector_id\x18\x02 \x01(\tR\vcollectorId\x12\x1f\n" +
 	"\vrequest_key\x18\x03 \x01(\fR\n" +
-	"requestKey\"h\n" +
+	"requestKey\x12\x1c\n" +
+	"\tfollowing\x18\x04 \x01(\rR\tfollowing\"\xa3\x01\n" +
 	"\x15ProveOwnEntryResponse\x12/\n" +
 	"\x05entry\x18\x01 \x01(\v2\x19.proofline.v1.ProvenEntryR\x05entry\x12\x1e\n" +
 	"\n" +
 	"checkpoint\x18\x02 \x01(\fR\n" +
-	"checkpoint\")\n" +
+	"checkpoint\x12\x1c\n" +
+	"\tfollowing\x18\x03 \x03(\fR\tfollowing\x12\x1b\n" +
+	"\tlast_path\x18\x04 \x03(\fR\blastPath\")\n" +
 	"\x11GetReceiptRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"N\n" +
 	"\x12GetReceiptResponse\x12\x18\n" +

@@ -31,6 +31,7 @@ type PayloadInventory struct {
 	Waiting        []uint64               `protobuf:"varint,3,rep,packed,name=waiting,proto3" json:"waiting,omitempty"`               // of those: entries with a payload that may still arrive
 	Unavailable    []uint64               `protobuf:"varint,4,rep,packed,name=unavailable,proto3" json:"unavailable,omitempty"`       // of those: entries with a payload that no node could read
 	Segments       []*PayloadSegment      `protobuf:"bytes,5,rep,name=segments,proto3" json:"segments,omitempty"`
+	NextTurn       uint64                 `protobuf:"varint,6,opt,name=next_turn,json=nextTurn,proto3" json:"next_turn,omitempty"` // among the payloads of all segments: the next one that the nodes are asked about in turn
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -100,6 +101,13 @@ func (x *PayloadInventory) GetSegments() []*PayloadSegment {
 	return nil
 }
 
+func (x *PayloadInventory) GetNextTurn() uint64 {
+	if x != nil {
+		return x.NextTurn
+	}
+	return 0
+}
+
 type PayloadSegment struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -107,7 +115,9 @@ type PayloadSegment struct {
 	Size          uint64                 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`       // of its sealed file; 0 once it has no key, and so no such file
 	Blake3        []byte                 `protobuf:"bytes,4,opt,name=blake3,proto3" json:"blake3,omitempty"`    // of that file; empty while it has damage that no node could repair
 	CheckedInRun  uint64                 `protobuf:"varint,5,opt,name=checked_in_run,json=checkedInRun,proto3" json:"checked_in_run,omitempty"`
-	TenantId      string                 `protobuf:"bytes,6,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"` // of all its payloads; empty if only their entries say it
+	TenantId      string                 `protobuf:"bytes,6,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`                 // of all its payloads; empty if only their entries say it
+	KeptAt        uint64                 `protobuf:"varint,7,opt,name=kept_at,json=keptAt,proto3" json:"kept_at,omitempty"`                      // where the backup's entries ended when the nodes last kept all its payloads; 0 if they did not
+	OldestUnixNs  uint64                 `protobuf:"fixed64,8,opt,name=oldest_unix_ns,json=oldestUnixNs,proto3" json:"oldest_unix_ns,omitempty"` // none of its payloads was committed earlier
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -182,6 +192,20 @@ func (x *PayloadSegment) GetTenantId() string {
 		return x.TenantId
 	}
 	return ""
+}
+
+func (x *PayloadSegment) GetKeptAt() uint64 {
+	if x != nil {
+		return x.KeptAt
+	}
+	return 0
+}
+
+func (x *PayloadSegment) GetOldestUnixNs() uint64 {
+	if x != nil {
+		return x.OldestUnixNs
+	}
+	return 0
 }
 
 // The plaintext of a `.sealed` file of release 0.3.0.
@@ -347,21 +371,24 @@ var File_proofline_v1_backup_proto protoreflect.FileDescriptor
 
 const file_proofline_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x19proofline/v1/backup.proto\x12\fproofline.v1\x1a\"proofline/v1/payload_service.proto\"\xd1\x01\n" +
+	"\x19proofline/v1/backup.proto\x12\fproofline.v1\x1a\"proofline/v1/payload_service.proto\"\xee\x01\n" +
 	"\x10PayloadInventory\x12(\n" +
 	"\x10key_directory_id\x18\x01 \x01(\fR\x0ekeyDirectoryId\x12\x1d\n" +
 	"\n" +
 	"next_index\x18\x02 \x01(\x04R\tnextIndex\x12\x18\n" +
 	"\awaiting\x18\x03 \x03(\x04R\awaiting\x12 \n" +
 	"\vunavailable\x18\x04 \x03(\x04R\vunavailable\x128\n" +
-	"\bsegments\x18\x05 \x03(\v2\x1c.proofline.v1.PayloadSegmentR\bsegments\"\xad\x01\n" +
+	"\bsegments\x18\x05 \x03(\v2\x1c.proofline.v1.PayloadSegmentR\bsegments\x12\x1b\n" +
+	"\tnext_turn\x18\x06 \x01(\x04R\bnextTurn\"\xec\x01\n" +
 	"\x0ePayloadSegment\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06blake3\x18\x04 \x01(\fR\x06blake3\x12$\n" +
 	"\x0echecked_in_run\x18\x05 \x01(\x04R\fcheckedInRun\x12\x1b\n" +
-	"\ttenant_id\x18\x06 \x01(\tR\btenantId\"K\n" +
+	"\ttenant_id\x18\x06 \x01(\tR\btenantId\x12\x17\n" +
+	"\akept_at\x18\a \x01(\x04R\x06keptAt\x12$\n" +
+	"\x0eoldest_unix_ns\x18\b \x01(\x06R\foldestUnixNs\"K\n" +
 	"\x0eSealedPayloads\x129\n" +
 	"\bpayloads\x18\x01 \x03(\v2\x1d.proofline.v1.UploadedPayloadR\bpayloads\"`\n" +
 	"\vSealedIndex\x12\x1b\n" +

@@ -1,7 +1,9 @@
 //! Repairs JSON with half an emoji, which JavaScript writes when it cuts a text inside one.
 
+use std::borrow::Cow;
+
 /// Replaces each escape of half a surrogate pair with that of U+FFFD. Positions stay the same.
-pub fn replace_lone_surrogates(json: &[u8]) -> Vec<u8> {
+pub fn replace_lone_surrogates(json: &[u8]) -> Cow<'_, [u8]> {
     const ESCAPE_BYTES: usize = 6;
     let unit = |at: usize| {
         u16::from_str_radix(
@@ -11,7 +13,7 @@ pub fn replace_lone_surrogates(json: &[u8]) -> Vec<u8> {
         .ok()
     };
 
-    let mut repaired = json.to_vec();
+    let mut repaired = Cow::Borrowed(json);
     let mut at = 0;
     while let Some(byte) = json.get(at) {
         at += match unit(at) {
@@ -19,7 +21,7 @@ pub fn replace_lone_surrogates(json: &[u8]) -> Vec<u8> {
                 2 * ESCAPE_BYTES
             }
             Some(0xD800..0xE000) => {
-                repaired.splice(at..at + ESCAPE_BYTES, *br"\ufffd");
+                repaired.to_mut().splice(at..at + ESCAPE_BYTES, *br"\ufffd");
                 ESCAPE_BYTES
             }
             _ if *byte == b'\\' => 2,

@@ -81,7 +81,7 @@ impl KnownLogs {
     }
 
     /// Returns every repair of the ledger's time, oldest first.
-    pub(crate) fn repairs(&self) -> Vec<v1::MisdatedStretch> {
+    pub fn repairs(&self) -> Vec<v1::MisdatedStretch> {
         self.list
             .logs
             .iter()

@@ -9,9 +9,10 @@ use proofline_client::CallError;
 use proofline_proto::v1::{self, ApprovalState, event::Body};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::{
+    approval_watch::ApprovalWatch,
     dependencies::Dependencies,
     intent::{ClassifiedCall, Intent, ValidRequest},
     legacy::LegacyRequests,
@@ -57,6 +58,7 @@ pub(super) struct ApprovalTracker {
     registration: Arc<Registration>,
     store: Arc<RelayStore>,
     legacy: LegacyRequests,
+    pub(super) watch: Arc<ApprovalWatch>,
 }
 
 impl ApprovalTracker {
@@ -65,6 +67,7 @@ impl ApprovalTracker {
             registration: Arc::clone(&tenant.registration),
             store: Arc::clone(&tenant.storage.store),
             legacy: LegacyRequests::load(tenant)?,
+            watch: Arc::default(),
         })
     }
 
@@ -98,12 +101,19 @@ impl ApprovalTracker {
         let deadline = Instant::now() + wait;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            match self.states(index, left).await {
+            match self.states(index).await {
                 Ok(states) if states.iter().any(|state| *state != ApprovalState::Waiting) => {
                     return true;
                 }
-                Ok(_) | Err(CallError::GaveUp { .. }) if left.is_zero() => return false,
-                Ok(_) | Err(CallError::GaveUp { .. }) => {}
+                Ok(_) | Err(CallError::GaveUp { .. }) => {
+                    if left.is_zero()
+                        || timeout_at(deadline, self.watch.changed(index))
+                            .await
+                            .is_err()
+                    {
+                        return false;
+                    }
+                }
                 // Nodes of the first release cannot report approvals, so the only way to find out
                 // is to retry.
                 Err(CallError::Refused(_)) => {
@@ -175,20 +185,22 @@ impl ApprovalTracker {
             return Ok(None);
         };
 
-        let states = self.states(index, Duration::ZERO).await;
+        let states = self.states(index).await;
         if !states.is_ok_and(|states| states.contains(&ApprovalState::Granted)) {
             return Ok(None);
         }
         Ok(Some(record.intent))
     }
 
-    async fn states(&self, index: u64, wait: Duration) -> Result<Vec<ApprovalState>, CallError> {
+    async fn states(&self, index: u64) -> Result<Vec<ApprovalState>, CallError> {
         let Registration {
             client,
             collector_id,
             ..
         } = &*self.registration;
-        client.await_approvals(collector_id, &[index], wait).await
+        client
+            .await_approvals(collector_id, &[index], Duration::ZERO)
+            .await
     }
 
     fn action_record(&self, key: &str) -> Option<ActionRecord> {

@@ -66,6 +66,7 @@ impl Authorizer {
 
         let request = ProveOwnEntryRequest {
             index: index.0,
+            following: 0,
             collector_id: self.registration.collector_id.clone(),
             request_key: self.sessions.request_key(kind, &key)?,
         };

@@ -20,8 +20,8 @@ use crate::{
     identity::caller::RequestOrigin,
     ingress::Relay,
     protocol::{
+        body_budget::BODY_BYTES_MAX,
         compression::decompress,
-        report_body::BODY_BYTES_MAX,
         response::{ApiError, ErrorCode},
     },
 };

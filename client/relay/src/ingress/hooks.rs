@@ -21,7 +21,7 @@ use std::sync::Arc;
 use axum::{
     Extension, Router,
     body::Body,
-    extract::{Path, State},
+    extract::{Path, Request, State},
     http::{HeaderMap, Response, StatusCode, header},
     response::IntoResponse as _,
     routing::post,
@@ -41,8 +41,9 @@ use crate::{
     identity::caller::{Caller, RequestOrigin},
     ingress::Relay,
     protocol::{
+        body_budget::{BODY_BYTES_MAX, BodyRoom},
         json_scan::VALUES_MAX,
-        report_body::{BODY_BYTES_MAX, ReportBody},
+        report_body::ReportBody,
         request::read,
         response::{ApiError, ErrorCode, response},
     },
@@ -57,6 +58,14 @@ pub(crate) fn routes() -> Router<Arc<Relay>> {
         .route("/v1/hooks/{agent}", post(by_header).get(status_by_header))
         .route("/hooks/{token}/{agent}", post(by_path).get(status_by_path))
 }
+
+pub(crate) fn is_hook(path: &str) -> bool {
+    path.starts_with("/v1/hooks/") || path.starts_with("/hooks/")
+}
+
+/// Why a request is refused whatever it holds.
+#[derive(Clone)]
+pub(crate) struct Refusal(pub(crate) ApiError);
 
 async fn status_by_header(
     State(relay): State<Arc<Relay>>,
@@ -92,7 +101,7 @@ async fn by_header(
     Extension(origin): Extension<RequestOrigin>,
     Path(agent): Path<String>,
     headers: HeaderMap,
-    body: Body,
+    request: Request,
 ) -> Response<Body> {
     let authorization = headers
         .get(header::AUTHORIZATION)
@@ -101,14 +110,14 @@ async fn by_header(
         Some(_) => Ticket::Wanted,
         None => Ticket::Unwanted,
     };
-    answer(&relay, &agent, authorization, origin, ticket, body).await
+    answer(&relay, &agent, authorization, origin, ticket, request).await
 }
 
 async fn by_path(
     State(relay): State<Arc<Relay>>,
     Extension(origin): Extension<RequestOrigin>,
     Path((token, agent)): Path<(String, String)>,
-    body: Body,
+    request: Request,
 ) -> Response<Body> {
     let authorization = format!("Bearer {token}");
 
@@ -118,7 +127,7 @@ async fn by_path(
         Some(&authorization),
         origin,
         Ticket::Unwanted,
-        body,
+        request,
     )
     .await
 }
@@ -136,7 +145,7 @@ async fn answer(
     authorization: Option<&str>,
     origin: RequestOrigin,
     ticket: Ticket,
-    body: Body,
+    request: Request,
 ) -> Response<Body> {
     let Some(agent) = CodingAgent::named(agent) else {
         let message = format!("there are no hooks for {agent:?}");
@@ -150,7 +159,13 @@ async fn answer(
             problem.message
         )
     };
-    let body = match ReportBody::read(body).await {
+    let refusal = request.extensions().get::<Refusal>().cloned();
+    let room = request
+        .extensions()
+        .get()
+        .copied()
+        .unwrap_or(BodyRoom::Lacking);
+    let body = match ReportBody::read(request.into_body(), room).await {
         Ok(body) => body,
         Err(problem) => {
             let denial = agent.denial(agent.before_call(), &unreadable(problem));
@@ -161,6 +176,9 @@ async fn answer(
     let editor = Editor::detect(agent, &body.json);
     let map = editor.map_or(agent.name(), Editor::name);
     let authenticate = async || {
+        if let Some(Refusal(problem)) = &refusal {
+            return Err(problem.clone());
+        }
         let (caller, tenant) = relay.caller_with(authorization, origin).await?;
         Ok::<_, ApiError>((caller.with_hook_map(map), tenant))
     };
@@ -191,6 +209,9 @@ async fn answer(
             let mut ticket = None;
             let authorizing = async {
                 let (caller, tenant) = authenticate().await?;
+                if body.is_cut() && room == BodyRoom::Lacking {
+                    return Err(ApiError::no_room());
+                }
                 if body.is_cut() {
                     return Err(ApiError::new(
                         ErrorCode::TooLarge,

@@ -17,10 +17,9 @@ use serde_json::json;
 use crate::{authorization::ProofSubject, recording::envelope::read_report};
 use crate::{
     identity::caller::RequestOrigin,
-    ingress::{Relay, credential, devices, issuers, review, waits::WaitPlaces},
-    policy::containment::watch,
+    ingress::{Relay, WaitPlaces, credential, devices, issuers, review},
     protocol::{
-        report_body::ReportBody,
+        body_budget::BodyRoom,
         request::{
             AuthorizationRequest, EventReport, OutcomeReport, TokenRecipient, check_value_count,
             is_model_name, read,
@@ -32,7 +31,6 @@ use crate::{
 };
 
 const EVENTS_MAX: usize = 1_000;
-const RETRY_DELAY: Duration = Duration::from_secs(1);
 const NDJSON: &str = "application/x-ndjson";
 
 type RelayState = State<Arc<Relay>>;
@@ -110,7 +108,7 @@ struct WaitTimeoutQuery {
 
 async fn wait_for_approval(
     State(relay): RelayState,
-    Extension(places): Extension<WaitPlaces>,
+    Extension(WaitPlaces(places)): Extension<WaitPlaces>,
     Extension(origin): Extension<RequestOrigin>,
     headers: HeaderMap,
     Path(id): Path<String>,
@@ -120,7 +118,7 @@ async fn wait_for_approval(
         let (caller, tenant) = relay.caller(&headers, origin).await?;
 
         // Without a place, the caller still gets an answer that is there already.
-        let place = places.try_take(caller.name());
+        let place = places.try_take(caller.name(), 1);
         let wait = Duration::from_secs(if place.is_some() { wait_s } else { 0 });
         let verdict = tenant
             .authorizer
@@ -151,14 +149,13 @@ async fn report(
     headers: HeaderMap,
     Path(id): Path<String>,
     Query(WaitFlagQuery { wait }): Query<WaitFlagQuery>,
+    Extension(room): Extension<BodyRoom>,
     body: Body,
 ) -> Response<Body> {
     let reporting = async {
         let (caller, tenant) = relay.caller(&headers, origin).await?;
 
-        let body = ReportBody::read(body).await?;
-        let mut outcome: OutcomeReport = read(&body.json)?;
-        outcome.record_cuts(&body, "result");
+        let outcome = OutcomeReport::read(body, room).await?;
 
         let stored = tenant
             .outcomes
@@ -273,7 +270,7 @@ async fn sign_in(
 
 async fn containments(
     State(relay): RelayState,
-    Extension(places): Extension<WaitPlaces>,
+    Extension(WaitPlaces(places)): Extension<WaitPlaces>,
     Extension(origin): Extension<RequestOrigin>,
     headers: HeaderMap,
 ) -> Response<Body> {
@@ -286,9 +283,9 @@ async fn containments(
             .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
         let from_index = last_index.map_or(0, |index| index.saturating_add(1));
         let place = places
-            .try_take(caller.name())
+            .try_take(caller.name(), 1)
             .ok_or_else(ApiError::too_many_waits)?;
-        let changes = changes(tenant, from_index).take_until(caller.revoked());
+        let changes = changes(&tenant, from_index).take_until(caller.revoked());
         let changes = changes.inspect(move |_| {
             let _held = &place;
         });
@@ -306,38 +303,26 @@ async fn containments(
     following.await.unwrap_or_else(ApiError::into_http_response)
 }
 
-/// Streams containment changes, and reconnects when a node fails.
-fn changes(tenant: Arc<Tenant>, from: u64) -> impl Stream<Item = String> {
+/// Streams containment changes. All streams share the tenant's one watch at a node.
+fn changes(tenant: &Tenant, from_index: u64) -> impl Stream<Item = String> + use<> {
+    let mut history = tenant.policy.containments.history();
+    history.mark_changed();
+
     stream::unfold(
-        (tenant, from, None),
-        |(tenant, mut next, mut open)| async move {
-            loop {
-                let mut following = match open.take() {
-                    Some(following) => following,
-                    None => match watch(tenant.id(), next, &tenant.registration.client).await {
-                        Ok(following) => following,
-                        Err(_) => {
-                            tokio::time::sleep(RETRY_DELAY).await;
-                            continue;
-                        }
-                    },
-                };
+        (history, from_index),
+        |(mut history, mut next)| async move {
+            history.changed().await.ok()?;
 
-                let Ok(Some(update)) = following.message().await else {
-                    tokio::time::sleep(RETRY_DELAY).await;
-                    continue;
-                };
-                next = update.next_index;
-
-                let text = match &update.containment {
-                    Some(change) => {
-                        format!("id: {}\ndata: {}\n\n", update.index, containment(change))
-                    }
-                    // A keep-alive, which detects clients that have disconnected.
-                    None => ":\n\n".to_owned(),
-                };
-                return Some((text, (tenant, next, Some(following))));
+            let mut text = String::new();
+            for (index, change) in history.borrow_and_update().range(next..) {
+                text += &format!("id: {index}\ndata: {}\n\n", containment(change));
+                next = index + 1;
             }
+            // A keep-alive, which detects clients that have disconnected.
+            if text.is_empty() {
+                text += ":\n\n";
+            }
+            Some((text, (history, next)))
         },
     )
 }

@@ -9,7 +9,7 @@
 //! changed it.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     time::Duration,
 };
 
@@ -45,6 +45,8 @@ pub(crate) struct ContainmentCache {
     state: Mutex<CacheState>,
     /// A session needs a status.
     wanted: Notify,
+    /// Every change, by its entry. Each heartbeat of the node counts as a change too.
+    history: watch::Sender<BTreeMap<u64, v1::Containment>>,
 }
 
 #[derive(Debug, Default)]
@@ -73,6 +75,10 @@ impl ContainmentCache {
     /// Returns whether the containments have been read to the end of the log.
     pub(crate) fn is_known(&self) -> bool {
         self.state.lock().is_known
+    }
+
+    pub(crate) fn history(&self) -> watch::Receiver<BTreeMap<u64, v1::Containment>> {
+        self.history.subscribe()
     }
 
     /// Tells whether it is certain, as of the ledger's last answers, that no containment covers an
@@ -134,6 +140,7 @@ impl ContainmentCache {
                 if has_seen_lost_entries(next, answer.next_index, client).await {
                     // A release may be among them, and its containment in force again.
                     self.state.lock().is_known = false;
+                    self.history.send_modify(BTreeMap::clear);
                     next = 0;
                     break;
                 }
@@ -147,6 +154,8 @@ impl ContainmentCache {
                     }
                     None => self.state.lock().is_known = true,
                 }
+                let change = answer.containment.map(|change| (answer.index, change));
+                self.history.send_modify(|history| history.extend(change));
 
                 // Until the cache has caught up, a quiet stream is reopened: only a heartbeat shows
                 // that nothing is left to read.
@@ -413,7 +422,7 @@ async fn has_seen_lost_entries(before: u64, now: u64, client: &Client) -> bool {
 }
 
 /// Opens a stream of all containment changes from an entry on.
-pub(crate) async fn watch(
+async fn watch(
     tenant: &str,
     from_index: u64,
     client: &Client,

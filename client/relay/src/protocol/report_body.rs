@@ -2,19 +2,18 @@
 //!
 //! Refusing such a body would lose the status and the resources of a call that has run. So beyond
 //! the limit of other requests, its largest members are replaced while it streams in, in bounded
-//! memory.
+//! memory. So are all but the small ones if the relay has no room for it.
 
 use axum::body::Body;
 use futures::StreamExt as _;
 
 use crate::protocol::{
+    body_budget::{BODY_BYTES_MAX, BodyRoom, SMALL_BYTES_MAX},
     json_scan::{JsonScanner, VALUES_MAX, has_too_many_values},
     response::{ApiError, ErrorCode},
 };
 
-/// Of every request. Sixteen payloads of a mebibyte fit, in base64.
-pub(crate) const BODY_BYTES_MAX: usize = 24 << 20;
-/// In a body beyond that, or with too many values, a larger member is replaced.
+/// In a body beyond the limit, or with too many values, a larger member is replaced.
 const MEMBER_BYTES_MAX: usize = 4 << 20;
 const MEMBER_VALUES_MAX: usize = VALUES_MAX / 4;
 /// Reading stops here.
@@ -27,10 +26,15 @@ pub(crate) struct ReportBody {
 }
 
 impl ReportBody {
-    pub(crate) async fn read(body: Body) -> Result<Self, ApiError> {
+    pub(crate) async fn read(body: Body, room: BodyRoom) -> Result<Self, ApiError> {
+        let (whole_max, member_max, kept_max) = match room {
+            BodyRoom::Taken => (BODY_BYTES_MAX, MEMBER_BYTES_MAX, BODY_BYTES_MAX),
+            BodyRoom::Lacking => (SMALL_BYTES_MAX, SMALL_BYTES_MAX, 16 * SMALL_BYTES_MAX),
+        };
+
         let mut chunks = body.into_data_stream();
         let mut whole = Vec::new();
-        let mut pruner = JsonPruner::default();
+        let mut pruner = JsonPruner::new(member_max);
         let mut bytes = 0;
 
         while let Some(chunk) = chunks.next().await {
@@ -39,10 +43,10 @@ impl ReportBody {
             })?;
             bytes += chunk.len();
             whole.extend_from_slice(&chunk);
-            if bytes > BODY_BYTES_MAX {
+            if bytes > whole_max {
                 pruner.feed(&std::mem::take(&mut whole));
             }
-            if bytes > STREAM_BYTES_MAX || pruner.kept.len() > BODY_BYTES_MAX {
+            if bytes > STREAM_BYTES_MAX || pruner.kept.len() > kept_max {
                 return Err(ApiError::new(
                     ErrorCode::TooLarge,
                     format!(
@@ -51,7 +55,7 @@ impl ReportBody {
                 ));
             }
         }
-        if bytes <= BODY_BYTES_MAX && !has_too_many_values(&whole) {
+        if bytes <= whole_max && !has_too_many_values(&whole) {
             return Ok(Self {
                 json: whole,
                 cut: Vec::new(),
@@ -84,6 +88,7 @@ impl ReportBody {
 /// the parser judges the result.
 #[derive(Default)]
 struct JsonPruner {
+    member_bytes_max: usize,
     kept: Vec<u8>,
     cut: Vec<(String, usize)>,
     scanner: JsonScanner,
@@ -94,6 +99,13 @@ struct JsonPruner {
 }
 
 impl JsonPruner {
+    fn new(member_bytes_max: usize) -> Self {
+        Self {
+            member_bytes_max,
+            ..Self::default()
+        }
+    }
+
     fn feed(&mut self, bytes: &[u8]) {
         for &byte in bytes {
             let is_top_level = self.scanner.is_top_level();
@@ -105,7 +117,7 @@ impl JsonPruner {
                 *length += 1;
                 *length
             });
-            if length <= MEMBER_BYTES_MAX {
+            if length <= self.member_bytes_max {
                 self.kept.push(byte);
             }
             match (self.value, byte) {
@@ -123,7 +135,7 @@ impl JsonPruner {
         let Some((start, length)) = self
             .value
             .take()
-            .filter(|(_, length)| has_too_many || *length > MEMBER_BYTES_MAX)
+            .filter(|(_, length)| has_too_many || *length > self.member_bytes_max)
         else {
             return;
         };
@@ -151,7 +163,7 @@ mod tests {
         let long = json!({ "text": "\"},".repeat(MEMBER_BYTES_MAX / 3) });
         let body =
             format!("{{ \"first:\" : {tricky},\n \"result\":{long}, \"status\": \"succeeded\"}}");
-        let mut pruner = JsonPruner::default();
+        let mut pruner = JsonPruner::new(MEMBER_BYTES_MAX);
         body.as_bytes()
             .chunks(4_093)
             .for_each(|chunk| pruner.feed(chunk));

@@ -1,14 +1,17 @@
 //! The request bodies that `openapi.yaml` describes.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
+
+use axum::body::Body;
 
 use proofline_proto::{content::PROMPT, v1};
 use proofline_tools::{ToolResult, UnsavedWork, Worktree};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize, Serializer, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
 use crate::protocol::{
+    body_budget::BodyRoom,
     json_scan::{VALUES_MAX, has_too_many_values},
     report_body::ReportBody,
     response::{ApiError, ErrorCode},
@@ -188,6 +191,13 @@ pub(crate) struct OutcomeReport {
 }
 
 impl OutcomeReport {
+    pub(crate) async fn read(body: Body, room: BodyRoom) -> Result<Self, ApiError> {
+        let body = ReportBody::read(body, room).await?;
+        let mut outcome: Self = read(&body.json)?;
+        outcome.record_cuts(&body, "result");
+        Ok(outcome)
+    }
+
     pub(crate) fn from_status(status: ReportedStatus, error_type: String) -> Self {
         Self {
             status,
@@ -204,11 +214,8 @@ impl OutcomeReport {
 
     /// Digests what a caller reports.
     pub(crate) fn digest(&self) -> String {
-        let result = self.result.as_ref().map(|result| {
-            let mut result = result.clone();
-            result.sort_all_objects();
-            result.to_string()
-        });
+        let sorted = |result| serde_json::to_string(&SortedJson(result)).expect("it was JSON");
+        let result = self.result.as_ref().map(sorted);
         let numbers = [
             self.records,
             self.bytes_in,
@@ -249,6 +256,22 @@ impl OutcomeReport {
             self.error_type = format!("result {mark} {}", self.error_type)
                 .trim_end()
                 .to_owned();
+        }
+    }
+}
+
+/// Writes the members of each object in the order of their names, without a copy of the value.
+struct SortedJson<'a>(&'a Value);
+
+impl Serialize for SortedJson<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Value::Array(items) => serializer.collect_seq(items.iter().map(Self)),
+            Value::Object(members) => {
+                BTreeMap::from_iter(members.iter().map(|(name, it)| (name, Self(it))))
+                    .serialize(serializer)
+            }
+            other => other.serialize(serializer),
         }
     }
 }
@@ -428,6 +451,14 @@ mod tests {
             read::<Vec<String>>(&body).unwrap(),
             ["\u{fffd}", "\u{fffd}\u{1f914}", r"\ud83e"]
         );
+    }
+
+    #[test]
+    fn sorted_json_is_that_of_a_sorted_value() {
+        let mut value = serde_json::json!({ "b": [{ "z": 1.5, "é": null, "A": "\n" }], "a": {} });
+        let written = serde_json::to_string(&SortedJson(&value)).unwrap();
+        value.sort_all_objects();
+        assert_eq!(written, value.to_string());
     }
 
     #[test]

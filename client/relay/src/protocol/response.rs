@@ -262,6 +262,13 @@ impl ApiError {
         )
     }
 
+    pub(crate) fn no_room() -> Self {
+        Self::new(
+            ErrorCode::Busy,
+            "the relay has no room for a request of this size now: send it again after a pause",
+        )
+    }
+
     pub(crate) fn unknown_ticket() -> Self {
         Self::new(ErrorCode::UnknownCaller, "the request has no valid ticket")
     }

@@ -28,8 +28,9 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use self::activity::Activity;
 use crate::{
     config::ListenConfig,
+    fair_share::FairShare,
     identity::{caller::RequestOrigin, listener::ListenerCertificate},
-    ingress::waits::WaitPlaces,
+    ingress::WaitPlaces,
 };
 
 /// Connections at once, over all listeners, if the process may open twice as many files.
@@ -78,7 +79,7 @@ pub(crate) async fn run(
 ) -> Result<()> {
     let routes = routes.layer(Extension(AllowedHosts(Arc::new(listen.hosts.clone()))));
     let connections = CONNECTIONS_MAX.min(proofline_daemon::open_files::limit() / 2);
-    let routes = routes.layer(Extension(WaitPlaces::new(connections * 3 / 4)));
+    let routes = routes.layer(Extension(WaitPlaces(FairShare::new(connections * 3 / 4))));
     let open = TaskTracker::new();
     let connection_limit = Arc::new(Semaphore::new(connections));
 

@@ -6,16 +6,16 @@ use axum::{
     Extension, Router,
     body::{Body, to_bytes},
     extract::{DefaultBodyLimit, Request, State},
-    http::{HeaderMap, HeaderValue, Response, StatusCode, header},
+    http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header},
     middleware::{self, Next},
     routing::{MethodRouter, get},
 };
 
-use super::{listeners::AllowedHosts, metrics::OPEN_METRICS};
+use super::{admission, listeners::AllowedHosts, metrics::OPEN_METRICS};
 use crate::{
     ingress::{self, Relay, hooks, mcp, otlp},
     protocol::{
-        report_body::BODY_BYTES_MAX,
+        body_budget::BODY_BYTES_MAX,
         response::{ApiError, ErrorCode},
     },
 };
@@ -48,6 +48,10 @@ pub(crate) fn routes(relay: Arc<Relay>) -> Router {
         .merge(mcp::routes())
         .fallback(nothing_here)
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(middleware::from_fn_with_state(
+            Arc::clone(&relay),
+            admission::admit,
+        ))
         .layer(middleware::from_fn(guard))
         .with_state(relay)
 }
@@ -63,13 +67,22 @@ fn paths() -> Vec<(&'static str, MethodRouter<Arc<Relay>>)> {
 /// sends a foreign `Host`.
 async fn guard(
     Extension(hosts): Extension<AllowedHosts>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response<Body> {
     match check_host_and_origin(&hosts, request.headers(), request.uri()) {
-        Some(problem) => problem.into_denial(),
-        None => normalize_error(next.run(request).await).await,
+        None => (),
+        // Only its handler knows how a hook is refused.
+        Some(problem)
+            if problem.error == ErrorCode::ForeignHost
+                && request.method() == Method::POST
+                && hooks::is_hook(request.uri().path()) =>
+        {
+            request.extensions_mut().insert(hooks::Refusal(problem));
+        }
+        Some(problem) => return problem.into_denial(),
     }
+    normalize_error(next.run(request).await).await
 }
 
 /// Converts the framework's own error responses into the `ApiError` format.

@@ -9,16 +9,26 @@ use super::row::{CallReport, CallRow, CallVerdict};
 use crate::{connection::Connection, error::could_not_check, rules};
 
 /// The rules of some sets, by each set's digest.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct RuleCatalog(BTreeMap<String, Vec<Rule>>);
 
 impl RuleCatalog {
     /// Fetches the sets of the calls that several rules matched. A failure is only a warning.
     pub async fn load(rows: &[CallRow], connection: &Connection) -> Self {
-        let reports = rows.iter().flat_map(|row| &row.reports);
-        let unclear = reports.filter(|it| it.deciding_rules.len() > 1);
-        let digests: BTreeSet<_> = unclear.map(|it| it.rule_set.clone()).collect();
+        Self::from_digests(
+            rows.iter().flat_map(Self::unclear_sets).collect(),
+            connection,
+        )
+        .await
+    }
 
+    /// Returns the sets of a call's reports that several rules matched.
+    pub(super) fn unclear_sets(row: &CallRow) -> impl Iterator<Item = String> {
+        let unclear = row.reports.iter().filter(|it| it.deciding_rules.len() > 1);
+        unclear.map(|it| it.rule_set.clone())
+    }
+
+    pub(super) async fn from_digests(digests: BTreeSet<String>, connection: &Connection) -> Self {
         let mut catalog = Self::default();
         if !digests.is_empty()
             && let Err(error) = catalog

@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use anyhow::Result;
-use proofline_proto::v1::Dimension;
+use proofline_proto::v1::{Dimension, event::Body};
+use proofline_verifier::{LogEntry, model::call};
 
 use super::row::{CallOutcome, CallRow, CallVerdict};
 use crate::{clock::HOUR_NS, connection::Connection, names};
@@ -96,6 +97,15 @@ impl CallFilter {
     }
 
     pub fn matches(&self, row: &CallRow) -> bool {
+        self.may_list(row) && self.outcome.is_none_or(|outcome| outcome == row.outcome)
+    }
+
+    /// Like [`Self::matches`], for a row that a target's log may still show to have run.
+    pub(super) fn may_list(&self, row: &CallRow) -> bool {
+        let may_have = |outcome| {
+            outcome == row.outcome
+                || (outcome == CallOutcome::RanDespiteBlock && row.strictest_verdict.stops())
+        };
         let has_prefix = |uri: &String| self.prefixes.iter().any(|it| uri.starts_with(it));
         let retries = row.reports.iter().filter_map(|it| it.retried_unix_ns);
         let mut times = retries.chain([row.happened_unix_ns.0]);
@@ -105,7 +115,7 @@ impl CallFilter {
             && (self.verdicts.is_empty() || self.verdicts.iter().any(|it| has_verdict(row, *it)))
             && self.keys.iter().all(|key| has_key(row, key))
             && (self.prefixes.is_empty() || row.resources.iter().any(has_prefix))
-            && self.outcome.is_none_or(|outcome| outcome == row.outcome)
+            && self.outcome.is_none_or(may_have)
     }
 
     /// Checks a call's head for the conditions that no later entry changes.
@@ -151,4 +161,24 @@ fn has_key(row: &CallRow, (dimension, values): &(Dimension, Vec<String>)) -> boo
         Dimension::Rule => row.findings.iter().any(|it| values.contains(it)),
         _ => false,
     }
+}
+
+/// Returns each session that an event puts directly below another, as the parent and the child.
+pub fn sub_agent_links(entry: &LogEntry) -> impl Iterator<Item = (&str, &str)> {
+    let own = call::session_id(entry);
+    let session = entry.event.as_ref().and_then(|it| it.session.as_ref());
+    let parents = session
+        .map(|it| &it.parent_session_id)
+        .into_iter()
+        .chain(call::relations(entry).map(|it| &it.spawned_by));
+    let spawned = match call::event_body(entry) {
+        Some(Body::SubAgentSpawned(spawn)) => Some((own, spawn.child_session_id.as_str())),
+        _ => None,
+    };
+
+    let links = parents
+        .map(move |parent| (parent.as_str(), own))
+        .chain(spawned);
+    let counts = !call::is_mismatch(entry);
+    links.filter(move |(parent, child)| counts && !parent.is_empty() && !child.is_empty())
 }

@@ -1,5 +1,6 @@
 //! Groups held calls by their named risks, to show which exception would spare the most approvals.
 
+use anyhow::Result;
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use proofline_proto::risk::Risk;
@@ -8,7 +9,10 @@ use proofline_verifier::{LogEntry, model::call};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{CallOutcome, CallTable, CallVerdict};
+use super::{
+    row::{CallOutcome, CallVerdict},
+    rows::CallRows,
+};
 use crate::json::Decimal;
 
 /// The held calls that have one risk. A call counts for each of its risks.
@@ -28,7 +32,7 @@ pub struct RiskGroup {
     pub command: Option<String>,
 }
 
-pub(super) fn risks_of(entry: &LogEntry) -> Vec<Risk> {
+fn risks_of(entry: &LogEntry) -> Vec<Risk> {
     let resources = call::intent(entry).into_iter().flat_map(|it| &it.resources);
     let mut risks: Vec<_> = resources
         .flat_map(|resource| &resource.tags)
@@ -39,28 +43,33 @@ pub(super) fn risks_of(entry: &LogEntry) -> Vec<Risk> {
     risks
 }
 
-impl CallTable {
+impl CallRows {
     /// Returns the groups of its held calls, the most approved first.
-    pub fn group_by_risk(&self, tenant: &str) -> Vec<RiskGroup> {
-        let mut answers = BTreeMap::<Option<&Risk>, Vec<&str>>::new();
-        let held = self.calls.iter();
-        for call in held.filter(|it| it.verdict == CallVerdict::RequireApproval) {
+    pub fn group_by_risk(&self, tenant: &str) -> Result<Vec<RiskGroup>> {
+        let mut answers = BTreeMap::<Option<Risk>, Vec<&str>>::new();
+        for row in self.with_entries() {
+            let (call, entry) = row?;
+            if call.verdict != CallVerdict::RequireApproval {
+                continue;
+            }
+
             let has_run = matches!(call.outcome, CallOutcome::Succeeded | CallOutcome::Failed);
             let answer = match call.approval.as_ref().map_or("", |it| it.state) {
                 "left-to-agent" if has_run => "confirmed",
                 state => state,
             };
-            let risks = self.risks.get(&call.index.0).map_or(&[][..], Vec::as_slice);
+            let risks = risks_of(&entry);
             for risk in risks
                 .iter()
                 .map(Some)
                 .chain(risks.is_empty().then_some(None))
             {
-                answers.entry(risk).or_default().push(answer);
+                answers.entry(risk.cloned()).or_default().push(answer);
             }
         }
 
-        let group = |(risk, answers): (Option<&Risk>, Vec<&str>)| {
+        let group = |(risk, answers): (Option<Risk>, Vec<&str>)| {
+            let risk = risk.as_ref();
             let count = |wanted| answers.iter().filter(|it| **it == wanted).count().into();
             RiskGroup {
                 risk: risk.map(|it| it.name.clone()),
@@ -74,7 +83,7 @@ impl CallTable {
         };
         let mut groups: Vec<_> = answers.into_iter().map(group).collect();
         groups.sort_by_key(|it| (it.risk.is_none(), Reverse((it.approved.0, it.held.0))));
-        groups
+        Ok(groups)
     }
 }
 

@@ -20,7 +20,7 @@ use crate::{
     connection::Connection,
     json::Decimal,
     lineage::{self, QueryResult, Window},
-    targets::{AccessClass, TargetQuery},
+    targets::{self, TargetReport},
 };
 
 /// The credentials of a session, and what it reached with them.
@@ -191,38 +191,68 @@ pub async fn access(
 ) -> Result<WithBasis<AccessReport>> {
     let purposes = TenantGrants::load(tenant, &window.purpose, connection).await?;
     let key = lineage::key(tenant, Dimension::Agent, agent);
-    let (mut entries, summary) = lineage::entries(vec![key], window, connection).await?;
+    let (mut entries, summary) = lineage::spooled_entries(vec![key], window, connection).await?;
     // As in a pack, a blocked call that ran counts in the period of its outcome.
-    entries.retain(|entry| summary.summary.question.contains(entry.index));
-    let entries = with_earlier_calls(entries, tenant, window, connection).await?;
+    let period = summary.summary.question.from.0..summary.summary.question.to.0;
+
+    let (mut start, mut since_ns, mut continued) = (u64::MAX, None, Vec::new());
+    let mut note_targets = |entries: &[LogEntry]| {
+        let may_reach = |it: &&LogEntry| call::token(it).is_some() || call::is_blocked(it);
+        let times = entries
+            .iter()
+            .filter(may_reach)
+            .map(|it| it.committed_unix_ns);
+        since_ns = times.chain(since_ns).min();
+    };
+    entries.for_each_group(&period, |group, _| {
+        start = group.iter().map(|it| it.index.0).fold(start, u64::min);
+        note_targets(group);
+        if runs_of_earlier_calls(&Calls::from_iter(group))
+            .next()
+            .is_some()
+        {
+            continued.extend_from_slice(group);
+        }
+        Ok(())
+    })?;
+    let earlier = earlier_reports(&continued, start, tenant, window, connection).await?;
+    note_targets(&earlier);
 
     // A target's log may arrive long after the window.
     let mut targets = None;
-    if let Some(first) = entries
-        .iter()
-        .find(|it| call::token(it).is_some() || call::is_blocked(it))
-    {
-        let query =
-            TargetQuery::since(first.committed_unix_ns, tenant, &window.purpose, connection);
-        targets = query
-            .run_if_any(crate::containment::history(tenant, connection))
-            .await?;
+    if let Some(since_ns) = since_ns {
+        targets = targets::since(since_ns, tenant, &window.purpose, connection).await?;
     }
-    let after_denial = targets
+    let seen_run = targets
         .iter()
-        .flat_map(|it| &it.accesses)
-        .filter(|it| it.class != AccessClass::Refused);
-    let seen_run = after_denial
-        .filter_map(|it| Some(it.refused_intent.as_ref()?.index.0))
+        .flat_map(TargetReport::blocked_runs)
         .collect();
 
-    let access = AgentAccess::with_targets(&entries, &purposes.grants, &seen_run);
-    let review = AccessReview::from_access(
-        &access,
-        &entries,
+    let mut access = AgentAccess::default();
+    access.add_entries(
+        earlier.iter().chain(&continued),
         &purposes.grants,
-        end_of(&summary, window),
+        &seen_run,
     );
+    let counted = BTreeSet::from_iter(continued.iter().map(|it| it.index));
+    entries.for_each_group(&period, |group, _| {
+        let others = group.iter().filter(|it| !counted.contains(&it.index));
+        access.add_entries(others, &purposes.grants, &seen_run);
+        Ok(())
+    })?;
+
+    let end = end_of(&summary, window);
+    let review = entries.read(&period, |own| {
+        AccessReview::from_access(
+            &access,
+            earlier.iter().cloned().chain(own),
+            &purposes.grants,
+            end,
+        )
+    })?;
+    let scopes = entries.read(&period, |own| {
+        scope_uses(earlier.into_iter().chain(own), offered, targets.as_ref())
+    })?;
 
     let mut not_proven = vec![
         "the access that the purposes grant, which the node reported. The access that was used is \
@@ -264,7 +294,7 @@ pub async fn access(
             tools: review.tools_not_granted,
             resources: review.resources_not_granted,
         },
-        scopes: scope_uses(&entries, offered, targets.as_ref()),
+        scopes,
         targets_gap: targets.and_then(|it| it.gap),
         summary,
         not_proven,
@@ -284,22 +314,25 @@ fn end_of(summary: &QueryResult, window: &Window) -> Moment {
     }
 }
 
-/// Adds the reports of the calls that were blocked before the window, and ran in it.
-async fn with_earlier_calls(
-    entries: Vec<LogEntry>,
+/// Returns the session and the end of each blocked call that ran, and whose first report is missing.
+fn runs_of_earlier_calls(calls: &Calls) -> impl Iterator<Item = (String, u64)> {
+    let lacking = calls.attempts().filter(|it| it.first_report().is_none());
+    lacking.filter_map(|it| Some((it.session.clone(), it.run_despite_block()?.index)))
+}
+
+/// Returns the reports of the calls that were blocked before the entry `start`, and ran in `entries`.
+async fn earlier_reports(
+    entries: &[LogEntry],
+    start: u64,
     tenant: &str,
     window: &Window,
     connection: &Connection,
 ) -> Result<Vec<LogEntry>> {
-    let start = entries.first().map_or(0, |first| first.index.0);
-    let mut calls = Calls::from_iter(&entries);
-    let lacking = calls.attempts().filter(|it| it.first_report().is_none());
-    let runs: Vec<_> = lacking
-        .filter_map(|it| Some((it.session.clone(), it.run_despite_block()?.index)))
-        .collect();
+    let mut calls = Calls::from_iter(entries);
+    let runs = Vec::from_iter(runs_of_earlier_calls(&calls));
     let sessions: BTreeSet<_> = runs.iter().map(|(session, _)| session).collect();
     if sessions.is_empty() {
-        return Ok(entries);
+        return Ok(Vec::new());
     }
 
     let keys = sessions
@@ -324,6 +357,6 @@ async fn with_earlier_calls(
         .flat_map(|it| it.reports.iter().map(|it| it.index))
         .collect();
     earlier.retain(|entry| entry.index.0 < start && reports.contains(&entry.index.0));
-    earlier.extend(entries);
+
     Ok(earlier)
 }

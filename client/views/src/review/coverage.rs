@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use crate::review::analysis::{coverage_of, numbering_of};
 use anyhow::{Result, ensure};
-use proofline_proto::relayed::is_lost_directory;
+
 use proofline_proto::v1::Dimension;
+use proofline_verifier::LogEntry;
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 
@@ -87,23 +88,27 @@ pub async fn coverage(
         reported = Some(collectors.basis);
     }
 
-    let (entries, summary) = lineage::listed_entries(keys, window, connection).await?;
-    let (reports, others): (Vec<_>, Vec<_>) = entries
-        .iter()
-        .partition(|it| it.event.as_ref().is_some_and(crate::targets::is_report));
-    let counts = coverage_of(others);
+    let mut tenants = BTreeSet::from_iter(tenant.map(str::to_owned));
+    let mut reports = 0_u64;
+    let is_counted = |entry: &LogEntry| {
+        let event = entry.event.as_ref();
+        tenants.extend(event.map(|it| it.tenant_id.clone()));
+        let is_report = event.is_some_and(crate::targets::is_report);
+        reports += u64::from(is_report);
+        !is_report
+    };
+    let (counts, summary) = lineage::read_listed(keys, window, connection, |entries| {
+        coverage_of(entries.filter(is_counted))
+    })
+    .await?;
 
-    let events = entries.iter().filter_map(|entry| entry.event.as_ref());
-    let tenants: BTreeSet<_> = events
-        .map(|event| event.tenant_id.as_str())
-        .chain(tenant)
-        .collect();
+    let tenants = tenants.iter().map(String::as_str).collect::<BTreeSet<_>>();
     let devices = devices(tenants, &window.purpose, connection).await?.value;
 
     let basis = reported.unwrap_or_else(|| summary.basis());
     let value = CoverageReport {
         events: counts.events.into(),
-        target_reports: reports.len().into(),
+        target_reports: reports.into(),
         attributed: counts.attributed.into(),
         with_credential: counts.with_credential.into(),
         with_purpose: counts.with_purpose.into(),
@@ -198,8 +203,10 @@ pub async fn collector_gaps(
     connection: &Connection,
 ) -> Result<WithBasis<CollectorReport>> {
     let key = lineage::key("", Dimension::Collector, id);
-    let (entries, summary) = lineage::listed_entries(vec![key], window, connection).await?;
-    let numbering = numbering_of(&entries, silence_s.saturating_mul(SECOND_NS));
+    let (numbering, summary) = lineage::read_listed(vec![key], window, connection, |entries| {
+        numbering_of(entries, silence_s.saturating_mul(SECOND_NS))
+    })
+    .await?;
 
     let epochs = numbering
         .epochs
@@ -229,10 +236,10 @@ pub async fn collector_gaps(
         epochs: epochs.collect(),
         heartbeats: numbering.heartbeats.into(),
         dropped: numbering.dropped.into(),
-        lost_directories: entries
-            .iter()
-            .filter(|it| it.event.as_ref().is_some_and(is_lost_directory))
-            .map(|it| it.index.into())
+        lost_directories: numbering
+            .lost_directories
+            .into_iter()
+            .map(Into::into)
             .collect(),
         silences: silences.collect(),
         miscounted: miscounts

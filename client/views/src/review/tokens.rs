@@ -31,7 +31,7 @@ pub struct ScopeUse {
 
 /// `offered` has the audiences and scopes that the tool maps give the agent.
 pub(super) fn scope_uses(
-    entries: &[LogEntry],
+    entries: impl Iterator<Item = LogEntry>,
     offered: impl Iterator<Item = (String, String)>,
     targets: Option<&TargetReport>,
 ) -> Vec<ScopeUse> {
@@ -40,14 +40,14 @@ pub(super) fn scope_uses(
     // A repeated request gets its first token again.
     let mut tokens = BTreeMap::new();
     for entry in entries {
-        if let Some((grant, request)) = call::token(entry) {
+        if let Some((grant, request)) = call::token(&entry) {
             let scopes = request
                 .scopes
                 .iter()
                 .map(|scope| (request.audience.clone(), scope.clone()));
             tokens.insert(
-                &grant.token_id,
-                (call::first_report(entry), BTreeSet::from_iter(scopes)),
+                grant.token_id.clone(),
+                (call::first_report(&entry), BTreeSet::from_iter(scopes)),
             );
         }
     }

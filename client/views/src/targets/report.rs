@@ -89,6 +89,8 @@ pub struct TargetAccess {
     /// Whether the allowed call named it.
     #[serde(skip)]
     pub(crate) is_named: bool,
+    #[serde(skip)]
+    is_served: bool,
 }
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -132,6 +134,11 @@ impl TargetReport {
                 .summaries
                 .first()
                 .is_some_and(|it| it.completeness() == Completeness::Incomplete)
+    }
+
+    /// Returns the first reports of the blocked calls that a target has served.
+    pub fn blocked_runs(&self) -> impl Iterator<Item = u64> {
+        self.accesses.iter().filter_map(TargetAccess::blocked_run)
     }
 
     /// Counts the accesses of each class that has any, the gravest first: "2 after-denial, 1
@@ -216,6 +223,12 @@ impl TargetAccess {
         }
     }
 
+    /// Returns the first report of the blocked call that asked for it, if the target served it.
+    pub fn blocked_run(&self) -> Option<u64> {
+        let blocked = self.refused_intent.as_ref().filter(|_| self.is_served);
+        blocked.map(|it| it.index.0)
+    }
+
     /// Returns the allowed call that it leads to, and the blocked one that asked for it.
     pub fn calls(&self) -> impl Iterator<Item = Decimal> {
         self.call_index
@@ -226,6 +239,7 @@ impl TargetAccess {
     pub(super) fn new(access: ReconciledAccess) -> Self {
         let record = access.record;
         Self {
+            is_served: record.is_served(),
             index: record.index.into(),
             happened_unix_ns: record.unix_ns.into(),
             open_since_unix_ns: record.open_since_unix_ns.map(Decimal),

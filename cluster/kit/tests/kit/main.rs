@@ -24,6 +24,7 @@ mod interop;
 mod later_release;
 mod lineage;
 mod membership;
+mod newest_calls;
 mod operating;
 mod payload_batches;
 mod payloads;

@@ -1,5 +1,6 @@
 //! The relay's behaviour, as its callers and the ledger's readers see it.
 
+mod admission;
 mod agentgateway;
 mod api;
 mod approvals;

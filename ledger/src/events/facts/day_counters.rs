@@ -1,9 +1,9 @@
 //! Counters over the current hour and the 24 before it, so over at least a day.
 //!
 //! All agents of a tenant share a counter, but it takes room only from the one that created it. Each
-//! agent has a bounded queue of those, from whose head it removes the ones that have run out. An agent
-//! that needs more room reads every counter as full, until a day after the last report that it could
-//! not count.
+//! agent has a queue of those, from whose head it removes the ones that have run out. An agent whose
+//! queue is full reads every counter as full, so a limit stops its calls. What it reports all the same is
+//! still counted, or the other agents would read too little. The collectors' quotas bound that.
 
 use proofline_proto::units::HOUR_NS;
 use prost::Message;
@@ -35,14 +35,11 @@ pub(crate) struct HourTotal {
 
 /// A row of [`Set::DayQueues`].
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct QueueRow {
+struct QueueRow {
     #[prost(uint64, tag = "1")]
     oldest: u64,
     #[prost(uint64, tag = "2")]
     next: u64,
-    /// The last hour in which a report found no room.
-    #[prost(uint64, optional, tag = "3")]
-    pub(crate) overflow_hour: Option<u64>,
 }
 
 /// A row of [`Set::DayQueueSlots`].
@@ -116,11 +113,7 @@ impl AgentCounters {
 
     /// Returns a counter's total with the changes.
     pub(super) fn total(&self, writes: &WriteSet<'_>, key: &RowKey) -> Result<u64, StoreFault> {
-        let has_overflowed = self
-            .queue
-            .overflow_hour
-            .is_some_and(|it| self.is_recent(it));
-        if self.lacks_room || has_overflowed {
+        if self.lacks_room {
             return Ok(COUNT_MAX);
         }
 
@@ -136,10 +129,7 @@ impl AgentCounters {
         for change in std::mem::take(&mut self.changes) {
             let mut row = match self.read(writes, &change.key)? {
                 Some(row) => row,
-                None if self.queue.next - self.queue.oldest >= day_counters_max() => {
-                    self.queue.overflow_hour = Some(self.hour);
-                    continue;
-                }
+
                 None => {
                     self.enqueue(writes, change.key.to_vec());
                     CounterRow::default()

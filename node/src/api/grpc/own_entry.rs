@@ -8,8 +8,11 @@ use proofline_proto::{
 };
 use tonic::Status;
 
-use super::{LogRouter, OpenLog, status::denied};
+use super::{LogRouter, OpenLog, open_log::CheckpointView, status::denied};
 use crate::api::access::{AccessError, Caller, check_collector};
+
+/// The size of the entries that follow the first in a response.
+const FOLLOWING_BYTES_MAX: usize = 2 << 20;
 
 impl OpenLog {
     pub(super) async fn own_entry(
@@ -23,17 +26,28 @@ impl OpenLog {
                 .await?;
         }
 
-        let (proven, checkpoint) = self
+        let following = request.following;
+        let (proven, rest) = self
             .read(move |view| {
-                Ok((
-                    view.proven(&mut view.tree(), index)?,
-                    view.published.note.clone(),
-                ))
+                let mut tree = view.tree();
+                let proven = view.proven(&mut tree, index)?;
+                let mut rest = v1::ProveOwnEntryResponse {
+                    following: entries_after(view, &proven, following)?,
+                    checkpoint: view.published.note.clone(),
+                    ..Default::default()
+                };
+                if !rest.following.is_empty() {
+                    let last = EntryIndex(index.0 + rest.following.len() as u64);
+                    rest.last_path = view.proven(&mut tree, last)?.log_path;
+                }
+                Ok((proven, rest))
             })
             .await?;
+
         let is_shared = listing::has_request_key(&*self.registry(), request, &proven.entry)
             .map_err(AccessError::from)?;
-        let author = if is_shared {
+        // The entries that follow are those of its author.
+        let author = if is_shared && following == 0 {
             Some(request.collector_id.clone())
         } else {
             author(&proven.entry)
@@ -42,7 +56,7 @@ impl OpenLog {
 
         Ok(v1::ProveOwnEntryResponse {
             entry: Some(proven),
-            checkpoint,
+            ..rest
         })
     }
 
@@ -86,6 +100,26 @@ impl OpenLog {
             }
         }
     }
+}
+
+/// Returns up to `count` of the next entries, while they have the author of the first.
+fn entries_after(
+    view: &CheckpointView,
+    first: &v1::ProvenEntry,
+    count: u32,
+) -> Result<Vec<Vec<u8>>, Status> {
+    let own = author(&first.entry);
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+
+    for index in (first.index + 1..view.size().0).take(count as usize) {
+        let entry = view.entry(EntryIndex(index))?;
+        bytes += entry.len();
+        if bytes > FOLLOWING_BYTES_MAX || author(&entry) != own {
+            break;
+        }
+        entries.push(entry);
+    }
+    Ok(entries)
 }
 
 /// Returns the collector whose batch or lane opening an entry records.

@@ -103,7 +103,19 @@ pub(super) fn further_sections(audit: &Audit) -> String {
             table.path()
         )
     };
-    audit.further_tables().iter().map(section).collect()
+
+    // The rows that are not shown are only counted.
+    let of_calls = audit.call_tables().map(|(mut table, mut rows)| {
+        table
+            .rows
+            .extend(rows.by_ref().take(PACK_ROWS_MAX.max(CONTROL_ROWS_MAX)));
+        table.rows.extend(rows.map(|_| Vec::new()));
+        table
+    });
+    of_calls
+        .chain(audit.further_tables())
+        .map(|it| section(&it))
+        .collect()
 }
 
 pub(super) fn title(topic: Topic) -> &'static str {

@@ -93,6 +93,14 @@ pub fn is_token_id(id: &str) -> bool {
 }
 
 impl TargetRecord {
+    /// Returns whether the target carried the request out, as far as its log tells.
+    pub fn is_served(&self) -> bool {
+        !matches!(
+            self.status,
+            v1::OutcomeStatus::Denied | v1::OutcomeStatus::Failed
+        )
+    }
+
     /// Returns none unless a target observed the entry's event.
     pub fn all_of(entry: &LogEntry) -> Vec<Self> {
         let event = entry.event.as_ref();

@@ -169,6 +169,11 @@ impl ArchivedEntries {
         }
     }
 
+    /// Returns the index after the last entry.
+    pub(super) fn end(&self) -> u64 {
+        self.bundles.last().map_or(0, |bundle| bundle.end)
+    }
+
     /// Returns the bundle that has an entry.
     pub(super) fn bundle_of(&self, index: u64) -> Option<&Range<u64>> {
         self.bundles

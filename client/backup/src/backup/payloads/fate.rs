@@ -80,7 +80,7 @@ impl PayloadRun<'_> {
     }
 
     /// Returns `None` unless every entry was read and understood.
-    async fn history(&self) -> Result<Option<&PayloadHistory>> {
+    pub(super) async fn history(&self) -> Result<Option<&PayloadHistory>> {
         let reading = || async {
             let file = SummaryFile::new(&self.store.keys, &self.store.inventory.key_directory_id);
             self.defer_unreadable(PayloadHistory::read(&self.entries, &file).map_err(Into::into))

@@ -29,6 +29,12 @@ use crate::TileArchiveError;
 pub(super) struct PayloadHistory {
     /// By tenant and scope: the entries whose payloads are erased.
     erased: HashMap<(String, ErasureScope), Range<u64>>,
+    /// The entry that carried out each tenant's last erasure.
+    last_erasures: HashMap<String, u64>,
+    /// The genesis after the last loss of entries.
+    last_loss: u64,
+    /// The entry that is being applied.
+    index: u64,
     /// The first entry whose payloads the erasure of an owner covers.
     owners_from: Option<u64>,
     /// The standing erasures that a hold has deferred, by their entries.
@@ -129,6 +135,22 @@ impl PayloadHistory {
         Ok(())
     }
 
+    /// Returns whether a payload of a segment may have been erased, lost or expired since the nodes last
+    /// kept them all.
+    pub(super) fn may_affect(&self, segment: &v1::PayloadSegment, now_ns: u64) -> bool {
+        let erased = self.last_erasures.get(&segment.tenant_id).copied();
+        let may_have_expired = |days: &u32| {
+            let cutoff = now_ns.saturating_sub(u64::from(*days).saturating_mul(DAY_NS));
+            segment.oldest_unix_ns < cutoff || !self.misdated.is_empty()
+        };
+
+        erased.unwrap_or(0).max(self.last_loss) >= segment.kept_at
+            || self
+                .retention_days
+                .get(&segment.tenant_id)
+                .is_some_and(may_have_expired)
+    }
+
     /// Returns whether an erasure that was carried out covers the payload.
     pub(super) fn is_erased(&self, payload: &CommittedPayload) -> bool {
         let mut scopes = vec![ErasureScope::Entry(payload.index)];
@@ -190,6 +212,7 @@ impl PayloadHistory {
                 })
         };
         self.last_committed_ns = entry.committed_unix_ns;
+        self.index = index;
 
         match &entry.body {
             Body::Command(signed) => return Ok(self.apply_command(action_of(signed)?, index)),
@@ -222,6 +245,7 @@ impl PayloadHistory {
                     loss: Some(loss), ..
                 })) = order
                 {
+                    self.last_loss = index;
                     self.is_unconfirmed |= loss.from_backup || !loss.lost().is_empty();
                 }
             }
@@ -275,6 +299,7 @@ impl PayloadHistory {
 
     /// A later order may have been carried out first, and covers more.
     fn erase(&mut self, tenant: &str, scope: ErasureScope, entries: Range<u64>) {
+        self.last_erasures.insert(tenant.to_owned(), self.index);
         let known = self.erased.entry((tenant.to_owned(), scope)).or_default();
         *known = entries.start..entries.end.max(known.end);
     }

@@ -35,7 +35,7 @@ impl PayloadRun<'_> {
                         segment.add(&payload).map_err(at(&file))?;
                     }
                 }
-                self.store.add(segment, None)?;
+                self.store.add(segment, Default::default())?;
             }
         }
         Ok(damaged)

@@ -147,19 +147,19 @@ impl PayloadStore {
         )
     }
 
-    /// Writes a new segment, unless it is empty.
+    /// Writes a new segment, unless it is empty. `known` has its tenant and its times, if the run knows them.
     pub(super) fn add(
         &mut self,
         Segment { keys, sealed }: Segment,
-        tenant: Option<&str>,
+        known: v1::PayloadSegment,
     ) -> Result<()> {
         let Some(first) = keys.records().next() else {
             return Ok(());
         };
         let name = SegmentName::new(first.index).map_err(at(&self.keys))?;
 
+        self.segments.insert(name.clone(), known);
         self.write_sealed(&name, &keys, &sealed)?;
-        self.record_tenant(&name, tenant);
         write(&name.key_file(&self.keys), &keys.encode())
     }
 
@@ -210,7 +210,7 @@ impl PayloadStore {
             size: sealed.len() as u64,
             blake3: blake3::hash(sealed).as_bytes().to_vec(),
             checked_in_run: self.run,
-            tenant_id: self.tenant(name).unwrap_or_default(),
+            ..self.segments.remove(name).unwrap_or_default()
         };
         self.segments.insert(name.clone(), segment);
     }

@@ -1,14 +1,19 @@
 //! Looks after the segments of earlier runs: destroys the keys of what the ledger has erased, and
 //! repairs what is damaged.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 use proofline_backup::payloads::{KeyFile, KeyRecord, SegmentName};
 use proofline_proto::v1;
+use proofline_util::clock;
 use proofline_verifier::EntryIndex;
 
 use super::{PayloadRun, Result, committed::BundleCache, fate::Fate, store::at};
 use proofline_client::PayloadState;
+
+/// Of the payloads that no entry affects, a run asks about this many, or about one in [`TURNS_MAX`].
+const TURN_PAYLOADS_MIN: u64 = 1_000;
+const TURNS_MAX: u64 = 100;
 
 impl PayloadRun<'_> {
     /// Erasures come first, so that no damage keeps a key alive.
@@ -27,9 +32,22 @@ impl PayloadRun<'_> {
             self.store.segments.remove(&name);
         }
 
+        let total: u64 = self.store.segments.values().map(|it| it.records).sum();
+        let count = TURN_PAYLOADS_MIN.max(total.div_ceil(TURNS_MAX));
+        let start = self
+            .store
+            .inventory
+            .next_turn
+            .min(total.saturating_sub(count));
+        let mut turn = start..start + count;
+        self.store.inventory.next_turn = if turn.end < total { turn.end } else { 0 };
+
         for name in &names {
-            let destroyed = self.destroy_keys(name).await;
+            let destroyed = self.destroy_keys(name, &turn).await;
             self.defer_unreadable(destroyed)?;
+
+            let records = self.store.segments.get(name).map_or(0, |it| it.records);
+            turn = turn.start.saturating_sub(records)..turn.end.saturating_sub(records);
         }
 
         names.sort_by_key(|name| {
@@ -63,7 +81,19 @@ impl PayloadRun<'_> {
         self.store.inventory.next_index = 0;
     }
 
-    async fn destroy_keys(&mut self, name: &SegmentName) -> Result<()> {
+    /// Returns whether the nodes must be asked about all of a segment's payloads.
+    async fn is_affected(&self, name: &SegmentName) -> Result<bool> {
+        let known = self.store.segments.get(name);
+        let Some(segment) = known.filter(|it| (1..=self.entries.end()).contains(&it.kept_at))
+        else {
+            return Ok(true);
+        };
+        let history = self.history().await?;
+        Ok(history.is_none_or(|it| it.may_affect(segment, clock::now_unix_ns())))
+    }
+
+    /// `turn` has the positions of the payloads to ask about even if no entry affects them.
+    async fn destroy_keys(&mut self, name: &SegmentName, turn: &Range<u64>) -> Result<()> {
         let mut keys = self.read_keys(name)?;
         let records = keys.records().count() as u64;
         let recorded = self
@@ -89,9 +119,33 @@ impl PayloadRun<'_> {
             recorded => recorded,
         };
         self.store.record_tenant(name, tenant.as_deref());
-        let fates = self.fates(tenant.as_deref(), &live).await?;
 
-        for (record, fate) in keys.live_mut().zip(&fates) {
+        let is_in_turn = turn.start == 0 && turn.end >= live.len() as u64;
+        let asks_all = is_in_turn || self.is_affected(name).await?;
+        let is_asked = |(position, _): &(u64, _)| asks_all || turn.contains(position);
+        let asked = (0..).zip(&live).filter(is_asked);
+        let (positions, asked): (Vec<_>, Vec<_>) = asked.map(|(at, it)| (at, it.clone())).unzip();
+
+        // Until all have answered, the next run must ask again.
+        let kept_at = self.replace_kept_at(name, 0);
+        let fates = self.fates(tenant.as_deref(), &asked).await?;
+        if fates
+            .iter()
+            .all(|it| matches!(it, Fate::Kept | Fate::Destroyed))
+        {
+            self.replace_kept_at(
+                name,
+                if asks_all {
+                    self.entries.end()
+                } else {
+                    kept_at
+                },
+            );
+        }
+
+        let skipped = positions.first().map_or(0, |it| *it);
+        let records_asked = (0..).zip(keys.live_mut()).filter(|(at, _)| *at >= skipped);
+        for ((_, record), fate) in records_asked.zip(&fates) {
             match fate {
                 Fate::Kept => (),
                 Fate::Missing => self.report.missing += 1,
@@ -117,6 +171,11 @@ impl PayloadRun<'_> {
             self.store.write_sealed(name, &keys, &[])?;
         }
         Ok(())
+    }
+
+    fn replace_kept_at(&mut self, name: &SegmentName, kept_at: u64) -> u64 {
+        let segment = self.store.segments.get_mut(name);
+        segment.map_or(0, |it| std::mem::replace(&mut it.kept_at, kept_at))
     }
 
     /// Compares the size with the inventory, and the hash too while `left` bytes may be read.

@@ -13,7 +13,7 @@ use proofline_verifier::model::fold::Fate;
 use proofline_views::{self as views, Connection, describe};
 use proofline_views::{
     Decimal,
-    calls::{self, CallFilter},
+    calls::{CallFilter, CallOutcome, CallQuery, RowLimit},
     rules::trial::UnmappedTools,
 };
 use std::collections::BTreeMap;
@@ -162,12 +162,22 @@ async fn list_unmapped(
         from_unix_ns: Some(from_unix_ns),
         ..CallFilter::default()
     };
-    let found = calls::query(tenant, &filter, "tools without a map", connection, || ()).await?;
+    let found = CallQuery {
+        tenant,
+        filter: &filter,
+        limit: RowLimit::All,
+        purpose: "tools without a map",
+        connection,
+    }
+    .run(|| ())
+    .await?;
 
     let mut tools = BTreeMap::<_, Decimal>::new();
-    for row in found.calls.iter().filter(|it| it.call.fate() == Fate::Ran) {
+    for row in found.calls.iter() {
+        let row = row?;
         let (server, name) = server_and_name(&row.tool);
-        if !maps.describes(server, name) {
+        let has_run = row.call.fate() == Fate::Ran || row.outcome == CallOutcome::RanDespiteBlock;
+        if has_run && !maps.describes(server, name) {
             tools.entry(row.tool.clone()).or_default().0 += 1;
         }
     }

@@ -1,23 +1,26 @@
 //! `proofline log calls`
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, io};
 
 use anyhow::Result;
 use clap::{Args, builder::PossibleValuesParser};
 use proofline_proto::{feature::Feature, v1::Dimension};
-use proofline_verifier::escape;
+use proofline_verifier::{escape, escape_json};
 use proofline_views::{
-    Connection,
-    calls::{self, CallFilter, CallOutcome, CallRow, CallTable, CallVerdict, RiskGroup},
+    Connection, Document as _,
+    calls::{
+        self, CallFilter, CallOutcome, CallQuery, CallRow, CallTable, CallVerdict, RiskGroup,
+        RowLimit,
+    },
     describe, lineage,
     rules::{self, RuleDescriptions},
 };
 
 use crate::{
-    arguments::{FILTERS, NameArguments, unix_ns},
+    arguments::{FILTERS, NameArguments, OutputFormat, unix_ns},
     command::{query_result, suggestion},
     exit::Exit,
-    output::{CommandOutput, print_text, whole_lines},
+    output::{CommandOutput, print_piecewise, whole_lines},
     progress,
 };
 
@@ -87,6 +90,9 @@ pub(crate) struct CallsArguments {
     /// Show only this many of the newest [default: 100 in a table, else all]
     #[arg(long, value_name = "N")]
     pub(super) limit: Option<usize>,
+    /// Count the calls that the limit leaves out too, which reads all of them
+    #[arg(long)]
+    pub(super) count: bool,
     /// Group the held calls by their risks, with the command that makes an exception for each
     #[arg(long, conflicts_with_all = ["format", "limit"])]
     pub(super) by_risk: bool,
@@ -101,21 +107,27 @@ pub(crate) struct CallsArguments {
 pub(super) async fn run(
     arguments: CallsArguments,
     connection: &Connection,
+    format: OutputFormat,
 ) -> Result<CommandOutput> {
+    let is_table =
+        matches!(format, OutputFormat::Table) && arguments.format.is_none() && !arguments.by_risk;
     let filter = arguments.filter(connection).await?;
-    let counter = progress::counter("entries");
-    let table = calls::query(
-        &arguments.tenant,
-        &filter,
-        &arguments.purpose,
+    let query = CallQuery {
+        tenant: &arguments.tenant,
+        filter: &filter,
+        limit: match arguments.limit.or(is_table.then_some(TABLE_ROWS)) {
+            None => RowLimit::All,
+            Some(limit) if arguments.count => RowLimit::NewestWithTotal(limit),
+            Some(limit) => RowLimit::Newest(limit),
+        },
+        purpose: &arguments.purpose,
         connection,
-        || counter.inc(1),
-    )
-    .await;
+    };
+    let counter = progress::counter("entries");
+    let table = query.run(|| counter.inc(1)).await;
     counter.finish_and_clear();
 
     let mut table = table?;
-    table.calls.truncate(arguments.limit.unwrap_or(usize::MAX));
     let exit = match &table.summary {
         Some(summary) => query_result::exit_of(summary.completeness()),
         None if table.unserved_logs.is_empty() => Exit::Done,
@@ -128,7 +140,7 @@ pub(super) async fn run(
             "`proofline log query` also lists accesses and findings of other events".to_owned(),
         );
     }
-    if table.total.0 == 0 {
+    if table.total.is_some_and(|it| it.0 == 0) {
         suggestion::warn_of_unknown_tenant(&arguments.tenant, connection).await;
         for (kind, values) in &filter.keys {
             let starts = values
@@ -146,36 +158,39 @@ pub(super) async fn run(
                     .to_owned(),
             );
         }
-        let groups = table.group_by_risk(&arguments.tenant);
-        let text = groups_text(&groups);
-        table.by_risk = Some(groups);
-        return Ok(CommandOutput::new(text, table)
-            .with_note(notes.join("\n"))
-            .with_exit(exit));
+        table.by_risk = Some(table.calls.group_by_risk(&arguments.tenant)?);
     }
 
     if arguments.format.is_some() {
-        print_text(&calls::csv(&table.calls))?;
+        print_piecewise(str::to_owned, |out| {
+            out.write_all(CallRow::csv_heading().as_bytes())?;
+            let mut rows = table.calls.iter();
+            rows.try_for_each(|row| out.write_all(row.map_err(io::Error::other)?.csv().as_bytes()))
+        })?;
         errln!("{}", notes.join("\n"));
         return Ok(CommandOutput::printed().with_exit(exit));
     }
-
-    let shown = arguments.limit.unwrap_or(TABLE_ROWS);
-    if table.total.0 > shown as u64 {
-        notes.push(format!(
-            "THERE ARE MORE: only the newest {shown} are listed; raise --limit"
-        ));
-    }
-    notes.extend(reasons(table.calls.iter().take(shown), connection).await);
-    if let Some(CallRow { index, .. }) = table.calls.first() {
-        notes.push(format!(
-            "why:    proofline review action {index}\n\
-             prove:  proofline evidence prove --index {index} --out {index}.tlog-proof\n\
-             verify: proofline evidence verify {index}.tlog-proof"
-        ));
+    if let OutputFormat::Json = format {
+        let print =
+            |out: &mut dyn io::Write| Ok(serde_json::to_writer_pretty(out, &table.with_schema())?);
+        print_piecewise(escape_json, print)?;
+        return Ok(CommandOutput::printed().with_exit(exit));
     }
 
-    let text = whole_lines(HEADINGS, table.calls.iter().take(shown).map(row));
+    let text = if let Some(groups) = &table.by_risk {
+        groups_text(groups)
+    } else {
+        let rows = table.calls.page(0..table.calls.len())?;
+        notes.extend(reasons(rows.iter(), connection).await);
+        if let Some(CallRow { index, .. }) = rows.first() {
+            notes.push(format!(
+                "why:    proofline review action {index}\n\
+                 prove:  proofline evidence prove --index {index} --out {index}.tlog-proof\n\
+                 verify: proofline evidence verify {index}.tlog-proof"
+            ));
+        }
+        whole_lines(HEADINGS, rows.iter().map(row))
+    };
     Ok(CommandOutput::new(text, table)
         .with_note(notes.join("\n"))
         .with_exit(exit))
@@ -229,7 +244,14 @@ fn verdict_names() -> PossibleValuesParser {
 
 /// Says what the table rests on.
 fn notes(table: &CallTable) -> Vec<String> {
-    let count = calls::count_in_words(table.total.0, table.possible_repeats.0);
+    let listed = table.calls.len() as u64;
+    let mut count = calls::count_in_words(
+        table.total.map_or(listed, |it| it.0),
+        table.possible_repeats.0,
+    );
+    if let (None, Some(since)) = (table.total, table.listed_since_unix_ns) {
+        count += &format!(" since {}", describe::time(since.0));
+    }
     let mut notes = vec![match &table.summary {
         None => format!("{count}, NOT PROVEN: {}", calls::UNPROVEN),
         Some(it) if it.completeness() == lineage::Completeness::Complete => {
@@ -250,7 +272,18 @@ fn notes(table: &CallTable) -> Vec<String> {
         notes.extend(calls::unserved_notice(&table.unserved_logs));
     }
     notes.extend(table.targets.iter().flat_map(|it| it.notes()));
-    notes.extend(calls::late_notice(&table.calls));
+    notes.extend(calls::late_notice(table.late));
+    match table.total {
+        Some(total) if total.0 == listed => (),
+        total => notes.push(format!(
+            "THERE ARE MORE: only the newest {listed} are listed; raise --limit{}",
+            if total.is_none() {
+                ", or add --count"
+            } else {
+                ""
+            }
+        )),
+    }
     notes.iter().map(|note| escape(note)).collect()
 }
 

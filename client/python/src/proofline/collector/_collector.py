@@ -34,7 +34,7 @@ from ._logs import Logs
 from ._nodes import Deadline, Nodes
 from ._profile import read_profile, read_seed
 from ._receipts import check_entry
-from ._results import Receipt
+from ._results import Proof, Receipt
 from ._signing import Signer
 from ._uploads import Uploader
 
@@ -229,7 +229,7 @@ class Collector:
 
     def verify(self, receipt: Receipt) -> Receipt:
         """Returns the receipt with its proof, as calls do unless `verify` is false."""
-        return self._verify(receipt, Deadline(self._timeout_s))
+        return self._verify_batch([receipt], Deadline(self._timeout_s))[0]
 
     def find(self, session_id: str, event_ids: Sequence[bytes]) -> list[int | None]:
         """Returns the entry of each deduplicated event, or None. It is not verified."""
@@ -393,7 +393,7 @@ class Collector:
             if any(draft.payloads for draft in drafts):
                 self._upload(deadline)
             if self._verifies:
-                receipts = [self._verify(receipt, deadline) for receipt in receipts]
+                receipts = self._verify_batch(receipts, deadline)
 
             for offset, receipt in enumerate(receipts):
                 if receipt.rejection:
@@ -412,8 +412,19 @@ class Collector:
         except (Refused, Unavailable) as error:
             raise _pending("the events are recorded; content is", error) from error
 
-    def _verify(self, receipt: Receipt, deadline: Deadline) -> Receipt:
-        proof = self._logs.prove(self._nodes, receipt.index, deadline)
+    def _verify_batch(
+        self, receipts: list[Receipt], deadline: Deadline
+    ) -> list[Receipt]:
+        proofs: dict[int, Proof] = {}
+        for offset, receipt in enumerate(receipts):
+            if receipt.index not in proofs:
+                # A duplicate names an entry of another batch.
+                rest = 0 if receipt.duplicate else len(receipts) - offset - 1
+                run = self._logs.prove(self._nodes, receipt.index, deadline, b"", rest)
+                proofs.update(enumerate(run, receipt.index))
+        return [self._verify(it, proofs[it.index], deadline) for it in receipts]
+
+    def _verify(self, receipt: Receipt, proof: Proof, deadline: Deadline) -> Receipt:
         check_entry(receipt, proof.core)
 
         first, repeat = proof.core.event.event, receipt.signed_event

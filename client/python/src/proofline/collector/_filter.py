@@ -119,7 +119,7 @@ class Filter:
 
     def _send(self, call: filter_pb2.LedgerCall, deadline: Deadline) -> bytes:
         if call.entry:
-            proof = self._logs.prove(
+            [proof] = self._logs.prove(
                 self._nodes, call.entry_index, deadline, entry=call.entry
             )
             return proof.core.SerializeToString()

@@ -16,7 +16,7 @@ from ._errors import ConfigError, ProofUndecided, ProofWrong, Refused
 from ._nodes import Deadline, Nodes
 from ._policy import NEW_POLICY_HINT, Policy
 from ._profile import Profile, read_file
-from ._proofs import check_proof
+from ._proofs import check_proof, check_under, split_run
 from ._results import Proof
 
 # A call needs one attempt more each time that a log ends under it.
@@ -64,17 +64,23 @@ class Logs:
         raise problem
 
     def prove(
-        self, nodes: Nodes, index: int, deadline: Deadline, entry: bytes = b""
-    ) -> Proof:
+        self,
+        nodes: Nodes,
+        index: int,
+        deadline: Deadline,
+        entry: bytes = b"",
+        following: int = 0,
+    ) -> list[Proof]:
         """Waits until an entry is under a trusted checkpoint.
 
-        Unless it is one of the collector's own, `entry` must have its bytes.
+        Returns its proof, and those of up to `following` of the next entries. Unless it
+        is one of the collector's own, `entry` must have its bytes.
         """
         for _ in range(_PROOF_ATTEMPTS_MAX):
             # Taken before the call: another thread may follow a successor meanwhile.
             origin, policy = self.origin, self._policy
             try:
-                response = _fetch_proof(nodes, index, entry, deadline)
+                response = _fetch_proof(nodes, index, entry, following, deadline)
             except Refused as refusal:
                 if refusal.reason == "UNIMPLEMENTED":
                     raise ConfigError(
@@ -92,14 +98,19 @@ class Logs:
 
         raise ProofUndecided(f"logs kept ending while entry {index} was being proven")
 
-    def _check(self, response: api_pb2.ProveOwnEntryResponse, policy: Policy) -> Proof:
-        entry, note, ledger = response.entry, response.checkpoint, self._profile.origin
+    def _check(
+        self, response: api_pb2.ProveOwnEntryResponse, policy: Policy
+    ) -> list[Proof]:
+        note, ledger = response.checkpoint, self._profile.origin
         try:
-            return check_proof(entry, note, policy, ledger)
+            checkpoint = policy.trust(note)
         except ProofUndecided:
             # An operator may have replaced the file since it was read.
             self._reload()
-        return check_proof(entry, note, self._policy, ledger)
+            checkpoint = self._policy.trust(note)
+
+        entries = split_run(response, checkpoint.size)
+        return [check_under(entry, checkpoint, note, ledger) for entry in entries]
 
     def _accept_end(self, summary: api_pb2.LogSummary) -> None:
         with self._mutex:
@@ -128,11 +139,11 @@ class Logs:
 
 
 def _fetch_proof(
-    nodes: Nodes, index: int, entry: bytes, deadline: Deadline
+    nodes: Nodes, index: int, entry: bytes, following: int, deadline: Deadline
 ) -> api_pb2.ProveOwnEntryResponse:
     log = index // LOG_SPAN
     if not entry:
-        own = api_pb2.ProveOwnEntryRequest(index=index)
+        own = api_pb2.ProveOwnEntryRequest(index=index, following=following)
         return nodes.call(
             "Audit/ProveOwnEntry", own, api_pb2.ProveOwnEntryResponse, deadline, log
         )

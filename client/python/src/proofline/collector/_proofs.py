@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
+from proofline.v1.api_pb2 import ProveOwnEntryResponse
 from proofline.v1.entry_pb2 import Entry, EntryCore, ProvenEntry
 from proofline.v1.event_pb2 import Event
 
@@ -20,7 +21,13 @@ M = TypeVar("M", bound=Message)
 
 
 def check_proof(proven: ProvenEntry, note: bytes, policy: Policy, ledger: str) -> Proof:
-    checkpoint = policy.trust(note)
+    return check_under(proven, policy.trust(note), note, ledger)
+
+
+def check_under(
+    proven: ProvenEntry, checkpoint: Checkpoint, note: bytes, ledger: str
+) -> Proof:
+    """Like `check_proof`, for a note that the policy has accepted."""
     log, position = divmod(proven.index, LOG_SPAN)
     if split_origin(checkpoint.origin) != (ledger, log):
         raise ProofWrong(f"entry {proven.index} cannot be in {checkpoint.origin}")
@@ -57,6 +64,44 @@ def check_proof(proven: ProvenEntry, note: bytes, policy: Policy, ledger: str) -
         note,
     ]
     return Proof(checkpoint.origin, checkpoint.size, core, b"\n".join(lines))
+
+
+def split_run(response: ProveOwnEntryResponse, size: int) -> list[ProvenEntry]:
+    """Gives each entry of a response its own path in a tree of this size.
+
+    It checks nothing: a wrong response gives paths that `check_proof` refuses.
+    """
+    head = response.entry
+    first = head.index % LOG_SPAN
+    if not response.following or first + len(response.following) >= size:
+        return [head]
+
+    entries = [
+        ProvenEntry(index=index, entry=exact)
+        for index, exact in enumerate([head.entry, *response.following], head.index)
+    ]
+
+    def within(start: int, end: int) -> list[ProvenEntry]:
+        return entries[max(start - first, 0) : max(end - first, 0)]
+
+    def subtree(start: int, end: int, depth: int) -> bytes:
+        # One without any of the entries is a sibling on the first or the last path.
+        if end <= first or start >= first + len(entries):
+            path = head.log_path if end <= first else response.last_path
+            return path[-depth] if 0 < depth <= len(path) else b""
+        if end - start == 1:
+            return hashlib.sha256(b"\x00" + entries[start - first].entry).digest()
+
+        middle = start + (1 << (end - start - 1).bit_length() - 1)
+        left, right = subtree(start, middle, depth + 1), subtree(middle, end, depth + 1)
+        for entry in within(start, middle):
+            entry.log_path.append(right)
+        for entry in within(middle, end):
+            entry.log_path.append(left)
+        return hashlib.sha256(b"\x01" + left + right).digest()
+
+    subtree(0, size, 0)
+    return entries
 
 
 def _is_included(proven: ProvenEntry, position: int, checkpoint: Checkpoint) -> bool:

@@ -1085,22 +1085,28 @@ class GetInclusionProofResponse(_message.Message):
     def __init__(self, index: _Optional[int] = ..., log_path: _Optional[_Iterable[bytes]] = ..., checkpoint: _Optional[bytes] = ..., leaf_hash: _Optional[bytes] = ...) -> None: ...
 
 class ProveOwnEntryRequest(_message.Message):
-    __slots__ = ("index", "collector_id", "request_key")
+    __slots__ = ("index", "collector_id", "request_key", "following")
     INDEX_FIELD_NUMBER: _ClassVar[int]
     COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
     REQUEST_KEY_FIELD_NUMBER: _ClassVar[int]
+    FOLLOWING_FIELD_NUMBER: _ClassVar[int]
     index: int
     collector_id: str
     request_key: bytes
-    def __init__(self, index: _Optional[int] = ..., collector_id: _Optional[str] = ..., request_key: _Optional[bytes] = ...) -> None: ...
+    following: int
+    def __init__(self, index: _Optional[int] = ..., collector_id: _Optional[str] = ..., request_key: _Optional[bytes] = ..., following: _Optional[int] = ...) -> None: ...
 
 class ProveOwnEntryResponse(_message.Message):
-    __slots__ = ("entry", "checkpoint")
+    __slots__ = ("entry", "checkpoint", "following", "last_path")
     ENTRY_FIELD_NUMBER: _ClassVar[int]
     CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
+    FOLLOWING_FIELD_NUMBER: _ClassVar[int]
+    LAST_PATH_FIELD_NUMBER: _ClassVar[int]
     entry: _entry_pb2.ProvenEntry
     checkpoint: bytes
-    def __init__(self, entry: _Optional[_Union[_entry_pb2.ProvenEntry, _Mapping]] = ..., checkpoint: _Optional[bytes] = ...) -> None: ...
+    following: _containers.RepeatedScalarFieldContainer[bytes]
+    last_path: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, entry: _Optional[_Union[_entry_pb2.ProvenEntry, _Mapping]] = ..., checkpoint: _Optional[bytes] = ..., following: _Optional[_Iterable[bytes]] = ..., last_path: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class GetReceiptRequest(_message.Message):
     __slots__ = ("index",)

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from proofline.v1 import payload_service_pb2 as proofline_dot_v1_dot_payload__service__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19proofline/v1/backup.proto\x12\x0cproofline.v1\x1a\"proofline/v1/payload_service.proto\"\x96\x01\n\x10PayloadInventory\x12\x18\n\x10key_directory_id\x18\x01 \x01(\x0c\x12\x12\n\nnext_index\x18\x02 \x01(\x04\x12\x0f\n\x07waiting\x18\x03 \x03(\x04\x12\x13\n\x0bunavailable\x18\x04 \x03(\x04\x12.\n\x08segments\x18\x05 \x03(\x0b\x32\x1c.proofline.v1.PayloadSegment\"x\n\x0ePayloadSegment\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07records\x18\x02 \x01(\x04\x12\x0c\n\x04size\x18\x03 \x01(\x04\x12\x0e\n\x06\x62lake3\x18\x04 \x01(\x0c\x12\x16\n\x0e\x63hecked_in_run\x18\x05 \x01(\x04\x12\x11\n\ttenant_id\x18\x06 \x01(\t\"A\n\x0eSealedPayloads\x12/\n\x08payloads\x18\x01 \x03(\x0b\x32\x1d.proofline.v1.UploadedPayload\"L\n\x0bSealedIndex\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12*\n\x08payloads\x18\x02 \x03(\x0b\x32\x18.proofline.v1.PayloadRef\"V\n\x15PayloadBackupProgress\x12\x18\n\x10key_directory_id\x18\x01 \x01(\x0c\x12\x12\n\nnext_index\x18\x02 \x01(\x04\x12\x0f\n\x07waiting\x18\x03 \x03(\x04\x42\x37\n\x0cproofline.v1B\x0b\x42\x61\x63kupProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19proofline/v1/backup.proto\x12\x0cproofline.v1\x1a\"proofline/v1/payload_service.proto\"\xa9\x01\n\x10PayloadInventory\x12\x18\n\x10key_directory_id\x18\x01 \x01(\x0c\x12\x12\n\nnext_index\x18\x02 \x01(\x04\x12\x0f\n\x07waiting\x18\x03 \x03(\x04\x12\x13\n\x0bunavailable\x18\x04 \x03(\x04\x12.\n\x08segments\x18\x05 \x03(\x0b\x32\x1c.proofline.v1.PayloadSegment\x12\x11\n\tnext_turn\x18\x06 \x01(\x04\"\xa1\x01\n\x0ePayloadSegment\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07records\x18\x02 \x01(\x04\x12\x0c\n\x04size\x18\x03 \x01(\x04\x12\x0e\n\x06\x62lake3\x18\x04 \x01(\x0c\x12\x16\n\x0e\x63hecked_in_run\x18\x05 \x01(\x04\x12\x11\n\ttenant_id\x18\x06 \x01(\t\x12\x0f\n\x07kept_at\x18\x07 \x01(\x04\x12\x16\n\x0eoldest_unix_ns\x18\x08 \x01(\x06\"A\n\x0eSealedPayloads\x12/\n\x08payloads\x18\x01 \x03(\x0b\x32\x1d.proofline.v1.UploadedPayload\"L\n\x0bSealedIndex\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12*\n\x08payloads\x18\x02 \x03(\x0b\x32\x18.proofline.v1.PayloadRef\"V\n\x15PayloadBackupProgress\x12\x18\n\x10key_directory_id\x18\x01 \x01(\x0c\x12\x12\n\nnext_index\x18\x02 \x01(\x04\x12\x0f\n\x07waiting\x18\x03 \x03(\x04\x42\x37\n\x0cproofline.v1B\x0b\x42\x61\x63kupProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,13 +34,13 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\014proofline.v1B\013BackupProtoP\001Z\030proofline/v1;prooflinev1'
   _globals['_PAYLOADINVENTORY']._serialized_start=80
-  _globals['_PAYLOADINVENTORY']._serialized_end=230
-  _globals['_PAYLOADSEGMENT']._serialized_start=232
-  _globals['_PAYLOADSEGMENT']._serialized_end=352
-  _globals['_SEALEDPAYLOADS']._serialized_start=354
-  _globals['_SEALEDPAYLOADS']._serialized_end=419
-  _globals['_SEALEDINDEX']._serialized_start=421
-  _globals['_SEALEDINDEX']._serialized_end=497
-  _globals['_PAYLOADBACKUPPROGRESS']._serialized_start=499
-  _globals['_PAYLOADBACKUPPROGRESS']._serialized_end=585
+  _globals['_PAYLOADINVENTORY']._serialized_end=249
+  _globals['_PAYLOADSEGMENT']._serialized_start=252
+  _globals['_PAYLOADSEGMENT']._serialized_end=413
+  _globals['_SEALEDPAYLOADS']._serialized_start=415
+  _globals['_SEALEDPAYLOADS']._serialized_end=480
+  _globals['_SEALEDINDEX']._serialized_start=482
+  _globals['_SEALEDINDEX']._serialized_end=558
+  _globals['_PAYLOADBACKUPPROGRESS']._serialized_start=560
+  _globals['_PAYLOADBACKUPPROGRESS']._serialized_end=646
 # @@protoc_insertion_point(module_scope)

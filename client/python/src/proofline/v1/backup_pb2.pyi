@@ -7,34 +7,40 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class PayloadInventory(_message.Message):
-    __slots__ = ("key_directory_id", "next_index", "waiting", "unavailable", "segments")
+    __slots__ = ("key_directory_id", "next_index", "waiting", "unavailable", "segments", "next_turn")
     KEY_DIRECTORY_ID_FIELD_NUMBER: _ClassVar[int]
     NEXT_INDEX_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
     UNAVAILABLE_FIELD_NUMBER: _ClassVar[int]
     SEGMENTS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_TURN_FIELD_NUMBER: _ClassVar[int]
     key_directory_id: bytes
     next_index: int
     waiting: _containers.RepeatedScalarFieldContainer[int]
     unavailable: _containers.RepeatedScalarFieldContainer[int]
     segments: _containers.RepeatedCompositeFieldContainer[PayloadSegment]
-    def __init__(self, key_directory_id: _Optional[bytes] = ..., next_index: _Optional[int] = ..., waiting: _Optional[_Iterable[int]] = ..., unavailable: _Optional[_Iterable[int]] = ..., segments: _Optional[_Iterable[_Union[PayloadSegment, _Mapping]]] = ...) -> None: ...
+    next_turn: int
+    def __init__(self, key_directory_id: _Optional[bytes] = ..., next_index: _Optional[int] = ..., waiting: _Optional[_Iterable[int]] = ..., unavailable: _Optional[_Iterable[int]] = ..., segments: _Optional[_Iterable[_Union[PayloadSegment, _Mapping]]] = ..., next_turn: _Optional[int] = ...) -> None: ...
 
 class PayloadSegment(_message.Message):
-    __slots__ = ("name", "records", "size", "blake3", "checked_in_run", "tenant_id")
+    __slots__ = ("name", "records", "size", "blake3", "checked_in_run", "tenant_id", "kept_at", "oldest_unix_ns")
     NAME_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     SIZE_FIELD_NUMBER: _ClassVar[int]
     BLAKE3_FIELD_NUMBER: _ClassVar[int]
     CHECKED_IN_RUN_FIELD_NUMBER: _ClassVar[int]
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    KEPT_AT_FIELD_NUMBER: _ClassVar[int]
+    OLDEST_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     name: str
     records: int
     size: int
     blake3: bytes
     checked_in_run: int
     tenant_id: str
-    def __init__(self, name: _Optional[str] = ..., records: _Optional[int] = ..., size: _Optional[int] = ..., blake3: _Optional[bytes] = ..., checked_in_run: _Optional[int] = ..., tenant_id: _Optional[str] = ...) -> None: ...
+    kept_at: int
+    oldest_unix_ns: int
+    def __init__(self, name: _Optional[str] = ..., records: _Optional[int] = ..., size: _Optional[int] = ..., blake3: _Optional[bytes] = ..., checked_in_run: _Optional[int] = ..., tenant_id: _Optional[str] = ..., kept_at: _Optional[int] = ..., oldest_unix_ns: _Optional[int] = ...) -> None: ...
 
 class SealedPayloads(_message.Message):
     __slots__ = ("payloads",)

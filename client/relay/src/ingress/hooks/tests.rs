@@ -279,6 +279,7 @@ async fn post(path: &str, body: String) -> (StatusCode, Value) {
         UpstreamServers::new(&[]).unwrap(),
     );
     let relay = Relay {
+        bodies: Default::default(),
         unserved: Default::default(),
         certificate: None,
         callers: CallerRegistry::default(),

@@ -26,7 +26,11 @@ use crate::{
         Relay,
         grpc::{self, GrpcCall},
     },
-    protocol::{request::read, response::ApiError},
+    protocol::{
+        json_scan::RawObject,
+        request::{invalid_json, read, without_boms},
+        response::ApiError,
+    },
 };
 
 const CHECK_REQUEST: &str = "/agentgateway.dev.ext_mcp.ExtMcp/CheckRequest";
@@ -199,7 +203,9 @@ async fn check_response(
     let metadata = texts(response.metadata_context).collect();
     let client =
         identify_client(&relay, origin, &headers, &response.service_names, &metadata).await?;
-    let result: Value = read(&response.mcp_response)?;
+    let text = proofline_traces::replace_lone_surrogates(without_boms(&response.mcp_response));
+    let result = serde_json::from_slice(&text).map_err(|error| invalid_json(&error))?;
+    let result = RawObject::new(result);
 
     let gate = &relay.mcp.gate;
     if McpCall::is_call(&response.method) {

@@ -15,18 +15,30 @@ use tokio_util::task::TaskTracker;
 use super::{
     client::{McpClient, ServerUpdate},
     message::{
-        INVALID_REQUEST, JsonRpcMessage, McpCall, MessageBatch, PARSE_ERROR, error, read,
-        salvage_id, text,
+        INVALID_REQUEST, JsonRpcMessage, McpCall, MessageBatch, PARSE_ERROR, ServerMessage, error,
+        read, salvage_id,
     },
     open_calls::{Awaited, OpenCall, OpenCalls},
-    outcome::{CallProgress, failure, task_outcome, unreadable},
+    outcome::{CallEnd, CallProgress, failure, task_outcome, unreadable},
 };
-use crate::{in_flight::InFlight, protocol::response::AccessToken};
+use crate::{
+    in_flight::InFlight,
+    protocol::{json_scan::RawObject, response::AccessToken},
+};
 
 /// Beyond this size the deduplication cache is cleared, and servers and tools are recorded again.
 const RECORDED_MAX: usize = 10_000;
 /// How often the relay hears that a client still polls a task.
 const PROLONG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The members of a result that describe the server and its tools.
+const SERVER_INFO: [&str; 5] = [
+    "_meta",
+    "capabilities",
+    "protocolVersion",
+    "serverInfo",
+    "tools",
+];
 
 /// What to do with a client's message.
 #[derive(Debug)]
@@ -231,7 +243,8 @@ impl CallGate {
     /// Inspects a server's message. Call it before the client gets the message, so that its next
     /// call is judged with it.
     pub(super) fn on_server_message(self: &Arc<Self>, client: &McpClient, sent: &[u8]) {
-        let Some(batch) = read(sent) else {
+        let text = proofline_traces::replace_lone_surrogates(sent);
+        let Some(messages) = ServerMessage::scan(&text) else {
             let call = salvage_id(sent).and_then(|id| self.open.lock().answered(&client.key(&id)));
             if let Some(call) = call {
                 self.report(client, call, unreadable());
@@ -239,8 +252,12 @@ impl CallGate {
             return;
         };
 
-        for message in batch.messages {
-            match (&message.method, &message.id, &message.result) {
+        for message in messages {
+            match (
+                &message.method,
+                &message.id,
+                &message.result.map(RawObject::new),
+            ) {
                 (None, Some(id), Some(result)) => {
                     let is_of_call = self.on_result(client, &client.key(id), result);
                     if !is_of_call {
@@ -250,11 +267,15 @@ impl CallGate {
                 (None, Some(id), None) => {
                     let call = self.open.lock().answered(&client.key(id));
                     if let Some(call) = call {
-                        self.report(client, call, failure(message.error.as_ref()));
+                        let error = message.error.map(RawObject::new).unwrap_or_default();
+                        self.report(client, call, failure(&error));
                     }
                 }
-                (Some(_), None, _) if message.task().is_some() => {
-                    self.on_task(client, &message.params)
+                (Some(method), None, _) if method.contains("tasks") => {
+                    self.on_task(
+                        client,
+                        &message.params.map(RawObject::new).unwrap_or_default(),
+                    );
                 }
                 _ => {}
             }
@@ -262,7 +283,7 @@ impl CallGate {
     }
 
     /// Takes the result of a call. Returns `false` if no call awaits one under this key.
-    pub(super) fn on_result(&self, client: &McpClient, key: &str, result: &Value) -> bool {
+    pub(super) fn on_result(&self, client: &McpClient, key: &str, result: &RawObject<'_>) -> bool {
         let Some(call) = self.open.lock().answered(key) else {
             return false;
         };
@@ -282,20 +303,25 @@ impl CallGate {
     }
 
     /// Takes the result of any other request, which may describe a task, the server or its tools.
-    pub(super) fn on_other_result(self: &Arc<Self>, client: &McpClient, result: &Value) {
+    pub(super) fn on_other_result(self: &Arc<Self>, client: &McpClient, result: &RawObject<'_>) {
         self.on_task(client, result);
-        self.record_server_info(client, result);
+
+        let member = |name| Some((name, result.parse(name)?));
+        self.record_server_info(
+            client,
+            &SERVER_INFO.into_iter().filter_map(member).collect(),
+        );
     }
 
-    fn on_task(&self, client: &McpClient, task: &Value) {
-        let Some(id) = text(task, "taskId") else {
+    fn on_task(&self, client: &McpClient, task: &RawObject<'_>) {
+        let Some(id) = task.text("taskId") else {
             return;
         };
         let Some(outcome) = task_outcome(task) else {
             return;
         };
 
-        let call = self.open.lock().take(&Awaited::Task(client.scoped(id)));
+        let call = self.open.lock().take(&Awaited::Task(client.scoped(&id)));
         if let Some(call) = call {
             self.report(client, call, outcome);
         }
@@ -361,9 +387,10 @@ impl CallGate {
         });
     }
 
-    fn report(&self, client: &McpClient, call: OpenCall, mut outcome: Value) {
+    fn report(&self, client: &McpClient, call: OpenCall, outcome: impl Into<CallEnd>) {
+        let mut outcome: CallEnd = outcome.into();
         let took = u64::try_from(call.since.elapsed().as_millis()).unwrap_or(u64::MAX);
-        if let Some(outcome) = outcome.as_object_mut() {
+        if let Some(outcome) = outcome.members.as_object_mut() {
             outcome.insert("duration_ms".to_owned(), took.into());
         }
 

@@ -12,7 +12,10 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::OnceCell;
 
-use super::message::text;
+use super::{
+    message::text,
+    outcome::{CallEnd, unreadable},
+};
 use crate::{
     identity::caller::Caller,
     protocol::{
@@ -161,20 +164,33 @@ impl LedgerHandle {
     ///
     /// # Errors
     /// Why the relay did not take it: then it records the outcome as unknown after a while.
-    pub(super) async fn report(&self, request_id: &str, outcome: Value) -> Result<(), String> {
+    pub(super) async fn report(&self, request_id: &str, outcome: CallEnd) -> Result<(), String> {
+        let has_result = outcome.result.is_some();
+        match self.send_report(request_id, outcome).await {
+            // A scan accepts more than the relay's parser, such as any depth.
+            Err(why) if has_result => {
+                let sending = self.send_report(request_id, unreadable().into());
+                sending.await.map_err(|_| why)
+            }
+            sent => sent,
+        }
+    }
+
+    async fn send_report(&self, request_id: &str, outcome: CallEnd) -> Result<(), String> {
+        let body = outcome.into_body();
         match self {
             Self::InProcess(tenant, caller) => {
-                let outcome: OutcomeReport = from_json(outcome)?;
-                tenant
-                    .outcomes
-                    .report(request_id, caller, outcome, false)
+                let (room, _permit) = tenant.bodies.take(caller.name(), body.len()).await;
+                let outcome = OutcomeReport::read(body.into(), room)
                     .await
-                    .map(drop)
-                    .map_err(error_message)
+                    .map_err(error_message)?;
+                let reporting = tenant.outcomes.report(request_id, caller, outcome, false);
+                reporting.await.map(drop).map_err(error_message)
             }
             Self::Remote(relay) => {
+                relay.identity().await?;
                 let path = format!("/v1/ask/{request_id}/outcome");
-                relay.send(Method::POST, &path, &outcome).await.map(drop)
+                relay.call(Method::POST, &path, body).await.map(drop)
             }
         }
     }

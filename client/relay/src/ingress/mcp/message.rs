@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use proofline_tools::differs_only_in_case;
 use serde::{Deserialize, de::IgnoredAny};
-use serde_json::{Value, json};
+use serde_json::{Value, json, value::RawValue};
 
 use crate::protocol::{
     json_scan::JsonScanner,
@@ -25,7 +25,7 @@ const REFUSED: i32 = 403;
 /// The same before revision 2026-07-28, which discourages this range.
 const LEGACY_REFUSED: i32 = -32_003;
 
-/// A JSON-RPC message. A duplicate member is a parse error, because the server might use the other
+/// A client's message. A duplicate member is a parse error, because the server might use the other
 /// value.
 #[derive(Debug, Deserialize)]
 pub(super) struct JsonRpcMessage {
@@ -33,10 +33,34 @@ pub(super) struct JsonRpcMessage {
     pub(super) id: Option<Value>,
     #[serde(default)]
     pub(super) params: Value,
-    pub(super) result: Option<Value>,
-    pub(super) error: Option<Value>,
+
     #[serde(flatten)]
     others: BTreeMap<String, IgnoredAny>,
+}
+
+/// A server's message, whose parts may be of any size and stay unparsed.
+#[derive(Debug, Deserialize)]
+pub(super) struct ServerMessage<'a> {
+    pub(super) method: Option<String>,
+    pub(super) id: Option<Value>,
+    #[serde(borrow)]
+    pub(super) params: Option<&'a RawValue>,
+    #[serde(borrow)]
+    pub(super) result: Option<&'a RawValue>,
+    #[serde(borrow)]
+    pub(super) error: Option<&'a RawValue>,
+}
+
+impl<'a> ServerMessage<'a> {
+    /// Scans one message or a batch; `None` if it is neither.
+    pub(super) fn scan(text: &'a [u8]) -> Option<Vec<Self>> {
+        let text = request::without_boms(text);
+        if text.trim_ascii_start().starts_with(b"[") {
+            serde_json::from_slice(text).ok()
+        } else {
+            serde_json::from_slice(text).ok().map(|it| vec![it])
+        }
+    }
 }
 
 /// The members that decide what a message calls, at its top level and in its `params`.
@@ -400,11 +424,11 @@ mod tests {
     #[test]
     fn lone_surrogate_parses_bad_message_keeps_id() {
         assert_eq!(
-            read(br#"{"id": 1, "result": "hi \ud83d"}"#)
+            read(br#"{"id": 1, "params": "hi \ud83d"}"#)
                 .unwrap()
                 .messages[0]
-                .result,
-            Some("hi \u{fffd}".into())
+                .params,
+            "hi \u{fffd}"
         );
         let broken = br#"{"result": {"id": 1, "a": NaN, "b": "\"id\": 2, }"}, "id" : "x,y" }"#;
         assert!(read(broken).is_none());

@@ -1,40 +1,70 @@
-//! Reads what a server's message says about the call that it belongs to.
+//! Reads what a server's message says about the call that it belongs to. A result is only scanned, and
+//! copied once.
 
 use proofline_ledger::UNREADABLE_RESULT;
-use proofline_tools::ToolResult;
 use serde_json::{Value, json};
 
-use super::message::text;
+use crate::protocol::json_scan::RawObject;
 
-#[derive(Debug, PartialEq)]
+/// Room for the members of a report around its result.
+const ENVELOPE_BYTES: usize = 1 << 10;
+
+/// The body of a report to the relay.
+#[derive(Debug)]
+pub(super) struct CallEnd {
+    /// An object with the status.
+    pub(super) members: Value,
+    /// JSON text.
+    pub(super) result: Option<String>,
+}
+
+#[derive(Debug)]
 pub(super) enum CallProgress {
-    /// It has ended with this outcome.
-    Ended(Value),
+    Ended(CallEnd),
     /// The client is to call again, with this `requestState`.
     NeedsInput(Option<String>),
     /// It continues as the task with this id.
     Task(String),
 }
 
+impl From<Value> for CallEnd {
+    fn from(members: Value) -> Self {
+        Self {
+            members,
+            result: None,
+        }
+    }
+}
+
+impl CallEnd {
+    pub(super) fn into_body(self) -> String {
+        let members = self.members.to_string();
+        let Some(mut body) = self.result else {
+            return members;
+        };
+        body.insert_str(0, r#"{"result":"#);
+        body + "," + members.trim_start_matches('{')
+    }
+}
+
 impl CallProgress {
-    pub(super) fn from_result(result: &Value) -> Self {
+    pub(super) fn from_result(result: &RawObject<'_>) -> Self {
         // Revision 2025-11-25 nests the task.
-        let task = result
-            .get("task")
-            .or_else(|| (text(result, "resultType") == Some("task")).then_some(result));
-        if let Some((task, id)) = task.and_then(|task| Some((task, text(task, "taskId")?))) {
-            return task_outcome(task).map_or_else(|| Self::Task(id.to_owned()), Self::Ended);
+        let (kind, nested) = (result.text("resultType"), result.object("task"));
+        let task = nested
+            .as_ref()
+            .or((kind.as_deref() == Some("task")).then_some(result));
+        if let Some((task, id)) = task.and_then(|task| Some((task, task.text("taskId")?))) {
+            return task_outcome(task).map_or(Self::Task(id), Self::Ended);
         }
 
-        match text(result, "resultType") {
-            Some("input_required") => Self::NeedsInput(
-                result
-                    .get("requestState")
-                    .and_then(Value::as_str)
-                    .map(str::to_owned),
-            ),
+        match kind.as_deref() {
+            Some("input_required") => {
+                let state = result.parse("requestState");
+                Self::NeedsInput(state.as_ref().and_then(Value::as_str).map(str::to_owned))
+            }
             Some("complete") | None => Self::Ended(outcome(result)),
-            Some(_) => Self::Ended(unreadable()),
+            Some(_) => Self::Ended(unreadable().into()),
         }
     }
 }
@@ -44,70 +74,97 @@ pub(super) fn unreadable() -> Value {
     json!({ "status": "unknown", "error_type": UNREADABLE_RESULT })
 }
 
-pub(super) fn failure(error: Option<&Value>) -> Value {
+pub(super) fn failure(error: &RawObject<'_>) -> CallEnd {
     let code = error
-        .and_then(|error| error.get("code"))
-        .map_or_else(String::new, Value::to_string);
-    json!({ "status": "failed", "error_type": code, "result": error.and_then(|error| error.get("message")) })
+        .parse("code")
+        .map_or_else(String::new, |it| it.to_string());
+    CallEnd {
+        members: json!({ "status": "failed", "error_type": code }),
+        result: error.get("message").map(|it| it.get().to_owned()),
+    }
 }
 
 /// Returns the outcome of a task that has ended. In revision 2025-11-25 the result of a completed
 /// one comes with `tasks/result`.
-pub(super) fn task_outcome(task: &Value) -> Option<Value> {
-    match (text(task, "status")?, task.get("result")) {
-        ("completed", Some(result)) => Some(outcome(result)),
-        ("failed", _) => Some(failure(task.get("error"))),
-        ("cancelled", _) => Some(json!({ "status": "cancelled" })),
+pub(super) fn task_outcome(task: &RawObject<'_>) -> Option<CallEnd> {
+    match task.text("status")?.as_str() {
+        "completed" => task.object("result").as_ref().map(outcome),
+        "failed" => Some(failure(&task.object("error").unwrap_or_default())),
+        "cancelled" => Some(json!({ "status": "cancelled" }).into()),
         _ => None,
     }
 }
 
-fn outcome(result: &Value) -> Value {
-    if result.get("isError") == Some(&Value::Bool(true)) {
-        json!({ "status": "failed", "error_type": "tool_error", "result": content(result) })
-    } else {
-        json!({ "status": "succeeded", "result": content(result) })
+fn outcome(result: &RawObject<'_>) -> CallEnd {
+    CallEnd {
+        members: match result.parse("isError") {
+            Some(Value::Bool(true)) => json!({ "status": "failed", "error_type": "tool_error" }),
+            _ => json!({ "status": "succeeded" }),
+        },
+        result: Some(content(result)),
     }
 }
 
 /// Returns what a result shows, without images and other data. The model may have read a text
 /// beside the structured content.
-fn content(result: &Value) -> Value {
-    let list = |name: &str| {
-        result
-            .get(name)
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten()
-    };
-    let blocks = list("content")
-        .chain(list("contents"))
-        .chain(list("messages").filter_map(|message| message.get("content")));
-    let texts = blocks
-        .filter_map(|block| text(block, "text").or_else(|| text(block.get("resource")?, "text")));
-    let joined = texts.collect::<Vec<_>>().join("\n");
+fn content(result: &RawObject<'_>) -> String {
+    let of_messages = result
+        .objects("messages")
+        .filter_map(|it| it.object("content"));
+    let blocks = result
+        .objects("content")
+        .chain(result.objects("contents"))
+        .chain(of_messages);
+    let texts =
+        blocks.filter_map(|block| text_in(&block).or_else(|| text_in(&block.object("resource")?)));
 
-    let envelope = json!({
-        "content": [{ "type": "text", "text": joined }],
-        "structuredContent": result.get("structuredContent"),
-    });
-    let read = ToolResult::read(envelope.clone());
-    if read.other_text.is_some() {
-        envelope
-    } else {
-        read.value
+    let mut envelope = String::with_capacity(result.bytes() + ENVELOPE_BYTES);
+    envelope.push_str(r#"{"content":[{"type":"text","text":""#);
+    for (position, text) in texts.enumerate() {
+        envelope.extend([if position == 0 { "" } else { r"\n" }, text]);
     }
+    let structured = result
+        .get("structuredContent")
+        .map_or("null", |it| it.get());
+    envelope + r#""}],"structuredContent":"# + structured + "}"
+}
+
+/// Returns a block's text as it is written between its quotes, unless it is empty.
+fn text_in<'a>(block: &RawObject<'a>) -> Option<&'a str> {
+    let quoted = block.get("text")?.get().strip_prefix('"')?;
+    quoted.strip_suffix('"').filter(|text| !text.is_empty())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{CallProgress::*, *};
+    use proofline_tools::ToolResult;
+
+    use super::*;
+
+    /// Returns what the relay makes of a result.
+    fn progress(result: &Value) -> Value {
+        let raw = serde_json::value::to_raw_value(result).unwrap();
+        match CallProgress::from_result(&RawObject::new(&raw)) {
+            CallProgress::NeedsInput(state) => json!({ "needs": state }),
+            CallProgress::Task(id) => json!({ "task": id }),
+            CallProgress::Ended(end) => {
+                let mut body: Value = serde_json::from_str(&end.into_body()).unwrap();
+                if let Some(result) = body.get_mut("result") {
+                    *result = ToolResult::read(result.take()).value;
+                }
+                body
+            }
+        }
+    }
 
     #[test]
     fn result_ends_or_continues_its_call() {
-        let (said, done) = (json!([{ "type": "text", "text": "{\"id\": 7}" }]), || {
-            Ended(json!({ "status": "succeeded", "result": { "id": 7 } }))
-        });
+        let said = json!([{ "type": "text", "text": "{\"id\": 7}" }]);
+        let done = || json!({ "status": "succeeded", "result": { "id": 7 } });
+        let mixed = json!([
+            { "text": "a\\" }, { "type": "image", "data": "AAAA" }, { "text": "" }, { "text": 7 },
+            { "resource": { "text": "\"b\"" } }, "c",
+        ]);
         let cases = [
             (json!({ "content": said }), done()),
             (
@@ -127,25 +184,29 @@ mod tests {
                 done(),
             ),
             (
+                json!({ "content": mixed }),
+                json!({ "status": "succeeded", "result": "a\\\n\"b\"" }),
+            ),
+            (
                 json!({ "isError": true, "content": [] }),
-                Ended(json!({ "status": "failed", "error_type": "tool_error", "result": "" })),
+                json!({ "status": "failed", "error_type": "tool_error", "result": "" }),
             ),
             (
                 json!({ "resultType": "input_required", "requestState": "s" }),
-                NeedsInput(Some("s".to_owned())),
+                json!({ "needs": "s" }),
             ),
             (
                 json!({ "resultType": "task", "taskId": "t", "status": "working" }),
-                Task("t".to_owned()),
+                json!({ "task": "t" }),
             ),
             (
                 json!({ "task": { "taskId": "t", "status": "completed" } }),
-                Task("t".to_owned()),
+                json!({ "task": "t" }),
             ),
-            (json!({ "resultType": "later" }), Ended(unreadable())),
+            (json!({ "resultType": "later" }), unreadable()),
         ];
         for (result, expected) in cases {
-            assert_eq!(CallProgress::from_result(&result), expected, "{result}");
+            assert_eq!(progress(&result), expected, "{result}");
         }
     }
 }

@@ -33,11 +33,12 @@ use super::{
 };
 use crate::{
     config::ServerConfig,
+    fair_share::SharePermit,
     identity::{
         caller::{Caller, RequestOrigin},
         registry::token,
     },
-    ingress::Relay,
+    ingress::{Relay, WaitPlaces},
     protocol::response::{ApiError, ErrorCode, response},
     tenant::Tenant,
 };
@@ -181,6 +182,7 @@ fn bearer(token: &str) -> Option<HeaderValue> {
 /// An HTTP request from an MCP client.
 struct ClientRequest {
     origin: RequestOrigin,
+    places: WaitPlaces,
     method: Method,
     headers: HeaderMap,
     body: Bytes,
@@ -201,6 +203,7 @@ pub(super) fn routes() -> Router<Arc<Relay>> {
 async fn by_header(
     State(relay): State<Arc<Relay>>,
     Extension(origin): Extension<RequestOrigin>,
+    Extension(places): Extension<WaitPlaces>,
     Path(name): Path<String>,
     method: Method,
     mut headers: HeaderMap,
@@ -213,6 +216,7 @@ async fn by_header(
 
     let request = ClientRequest {
         origin,
+        places,
         method,
         headers,
         body,
@@ -225,6 +229,7 @@ async fn by_header(
 async fn by_path(
     State(relay): State<Arc<Relay>>,
     Extension(origin): Extension<RequestOrigin>,
+    Extension(places): Extension<WaitPlaces>,
     Path((token, name)): Path<(String, String)>,
     method: Method,
     headers: HeaderMap,
@@ -232,6 +237,7 @@ async fn by_path(
 ) -> Response<Body> {
     let request = ClientRequest {
         origin,
+        places,
         method,
         headers,
         body,
@@ -278,6 +284,18 @@ async fn proxy_request(
             .ok()
             .map(str::to_owned)
     });
+    // Such a stream lasts as long as its client runs.
+    let take_place = || {
+        request
+            .places
+            .0
+            .try_take(caller.name(), 1)
+            .ok_or_else(ApiError::too_many_waits)
+    };
+    let place = (request.method == Method::GET)
+        .then(take_place)
+        .transpose()?;
+
     let is_message = request.method == Method::POST;
     let (calls, token) = if is_message {
         match relay.mcp.gate.decide(&client, &request.body).await {
@@ -305,6 +323,7 @@ async fn proxy_request(
         calls,
         parser: BodyParser::Nothing,
         mask: token.as_ref().map(TokenMask::new),
+        _place: place,
     };
 
     let id = salvage_id(&request.body).unwrap_or_default();
@@ -447,6 +466,7 @@ struct ResponseTap {
     calls: Vec<String>,
     parser: BodyParser,
     mask: Option<TokenMask>,
+    _place: Option<SharePermit>,
     /// The outcome of the calls that the response does not answer.
     fallback_outcome: Value,
 }

@@ -58,6 +58,7 @@ async fn status(method: &Method, path: &str) -> StatusCode {
         UpstreamServers::new(&[]).unwrap(),
     );
     let relay = Relay {
+        bodies: Default::default(),
         unserved: Default::default(),
         certificate: None,
         callers: CallerRegistry::default(),
@@ -67,7 +68,9 @@ async fn status(method: &Method, path: &str) -> StatusCode {
     };
     let routes = routes(Arc::new(relay))
         .layer(Extension(AllowedHosts::default()))
-        .layer(Extension(ingress::waits::WaitPlaces::new(2)))
+        .layer(Extension(ingress::WaitPlaces(
+            crate::fair_share::FairShare::new(2),
+        )))
         .layer(Extension(RequestOrigin::Network));
     let request = Request::builder()
         .method(method)

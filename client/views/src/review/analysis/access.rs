@@ -1,6 +1,7 @@
 //! Access review: compares what an agent was granted with what it actually used.
 
 use std::{
+    borrow::Borrow,
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
 };
@@ -91,25 +92,26 @@ impl AccessReview {
     }
 
     /// The same, given the access that the entries show.
-    pub fn from_access<'a>(
+    pub fn from_access(
         access: &AgentAccess,
-        entries: impl IntoIterator<Item = &'a LogEntry, IntoIter: Clone>,
+        entries: impl IntoIterator<Item = impl Borrow<LogEntry>>,
         grants: &Grants,
         end: Moment,
     ) -> Self {
-        let entries = entries.into_iter();
         let declared = |id: &str| match grants.declaration(id, end.index) {
             Some(_) => (id.to_owned(), PurposeDeclared::Yes),
             None => (id.to_owned(), PurposeDeclared::No),
         };
         let in_force = || access.declarations(grants, end);
 
+        let mut purposes = BTreeMap::new();
+        let entries = entries.into_iter().inspect(|entry| {
+            purposes.extend(entry.borrow().purpose_ids().map(declared));
+        });
+        let credentials_not_used = unused_credentials(entries);
+
         Self {
-            purposes: entries
-                .clone()
-                .flat_map(LogEntry::purpose_ids)
-                .map(declared)
-                .collect(),
+            purposes,
             any_tool: in_force().any(|purpose| purpose.allowed_tools.is_empty()),
             any_resource: in_force().any(|purpose| purpose.allowed_resources.is_empty()),
             tools: usages(&access.tools).collect(),
@@ -118,7 +120,7 @@ impl AccessReview {
             resources_not_used: access.unused_resources(grants, end),
             tools_not_granted: not_granted(&access.tools),
             resources_not_granted: not_granted(&access.resources),
-            credentials_not_used: unused_credentials(entries),
+            credentials_not_used,
         }
     }
 }
@@ -146,23 +148,22 @@ fn not_granted(all: &BTreeMap<String, Uses>) -> Vec<String> {
     found.into_iter().map(|(name, _)| name.clone()).collect()
 }
 
-fn unused_credentials<'a>(entries: impl Iterator<Item = &'a LogEntry>) -> BTreeSet<String> {
-    let id = |credential: &'a v1::Credential| credential.credential_id.as_str();
+fn unused_credentials(entries: impl Iterator<Item = impl Borrow<LogEntry>>) -> BTreeSet<String> {
+    let id = |credential: &v1::Credential| credential.credential_id.clone();
     let mut issued = BTreeSet::new();
-    let mut shown = BTreeSet::from([""]);
+    let mut shown = BTreeSet::from([String::new()]);
 
     for entry in entries {
+        let entry = entry.borrow();
         match call::event_body(entry) {
             Some(Body::CredentialIssued(event)) => issued.extend(event.credential.iter().map(id)),
             Some(Body::CredentialUsed(event)) => {
-                shown.extend(event.credential.iter().map(id).chain(entry.credential_id()))
+                shown.extend(event.credential.iter().map(id));
+                shown.extend(entry.credential_id().map(str::to_owned));
             }
-            Some(_) => shown.extend(call::credentials(entry)),
+            Some(_) => shown.extend(call::credentials(entry).map(str::to_owned)),
             None => (),
         }
     }
-    issued
-        .difference(&shown)
-        .map(|id| (*id).to_owned())
-        .collect()
+    &issued - &shown
 }

@@ -1,7 +1,7 @@
 //! Attribution coverage: how many events name a person or service, an agent, and verified
 //! delegation hops.
 
-use std::collections::BTreeMap;
+use std::{borrow::Borrow, collections::BTreeMap};
 
 use proofline_proto::v1;
 use proofline_verifier::LogEntry;
@@ -32,9 +32,10 @@ pub struct Coverage {
 }
 
 /// Counts the events among entries.
-pub fn coverage_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Coverage {
+pub fn coverage_of(entries: impl IntoIterator<Item = impl Borrow<LogEntry>>) -> Coverage {
     let mut coverage = Coverage::default();
     for entry in entries {
+        let entry = entry.borrow();
         match &entry.event {
             Some(event) => {
                 coverage.count(event);

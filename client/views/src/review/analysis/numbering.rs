@@ -2,7 +2,7 @@
 //! it reports as dropped, and late or missing heartbeats. Silence does not prove that nothing
 //! happened; this shows where the collector was silent.
 
-use std::collections::BTreeMap;
+use std::{borrow::Borrow, collections::BTreeMap};
 
 use proofline_proto::relayed::is_lost_directory;
 use proofline_proto::v1;
@@ -48,12 +48,14 @@ pub struct CollectorNumbering {
     pub silences: Vec<(EntryIndex, EntryIndex, u64)>,
     /// Entries that record two different batches signed for one position.
     pub equivocations: Vec<EntryIndex>,
+    /// Entries that report a replaced directory.
+    pub lost_directories: Vec<EntryIndex>,
 }
 
 /// Reads every entry of a collector, in log order. A silence counts when it is longer than
 /// `silence_max_ns`.
-pub fn numbering_of<'a>(
-    entries: impl IntoIterator<Item = &'a LogEntry>,
+pub fn numbering_of(
+    entries: impl IntoIterator<Item = impl Borrow<LogEntry>>,
     silence_max_ns: u64,
 ) -> CollectorNumbering {
     let mut reading = NumberingBuilder {
@@ -61,7 +63,7 @@ pub fn numbering_of<'a>(
         ..NumberingBuilder::default()
     };
     for entry in entries {
-        reading.take(entry);
+        reading.take(entry.borrow());
     }
     reading.numbering
 }
@@ -137,6 +139,7 @@ impl NumberingBuilder {
     /// A heartbeat counts what was sent since the one before it, itself not included.
     fn event(&mut self, entry: &LogEntry) {
         if entry.event.as_ref().is_some_and(is_lost_directory) {
+            self.numbering.lost_directories.push(entry.index);
             return;
         }
 

@@ -198,8 +198,10 @@ async fn access_request_lists_what_an_erasure_takes_and_exports_nobody_elses() {
 #[tokio::test(flavor = "multi_thread")]
 async fn overflow_of_daily_totals_allows_nothing_and_stops_one_agent_for_a_day() {
     let kit = Kit::with_limits(&[(Limit::DayCounters, 6)]);
-    let rules = kit.write("own.cedar", &RULES.replace("amount", "resource_amount_day"));
-    kit.activate(&[&rules, "--tools", &kit.write("crm.toml", MAP)]);
+    let limit = r#"tool == "refund" && context.resource_amount_day"#;
+    let rules = kit.write("own.cedar", &RULES.replace("amount", limit));
+    let map = MAP.to_owned() + &MAP.replace("refund", "credit").replace("list", "find");
+    kit.activate(&[&rules, "--tools", &kit.write("crm.toml", &map)]);
     let relayed = RelayFixture::beside(kit, RelaySettings::default());
     let is_paid = async |agent: &str, customer: u32| {
         let request = json!({
@@ -214,6 +216,14 @@ async fn overflow_of_daily_totals_allows_nothing_and_stops_one_agent_for_a_day()
         assert_eq!(is_paid("busy", customer).await, customer < 4, "{customer}");
     }
     assert!(is_paid("other", 9).await && !is_paid("other", 0).await);
+
+    // No rule limits this tool, and its payment counts although the agent has no room left.
+    let credit = json!({
+        "session": "busy-credit", "agent": "busy", "server": "crm", "tool": "credit",
+        "arguments": { "id": "c8", "euros": 300 },
+    });
+    assert_eq!(relayed.run(credit, &json!("done")).await["go"], true);
+    assert!(!is_paid("other", 8).await);
 
     relayed.kit.advance(Duration::from_hours(25));
     for customer in 20..24 {

@@ -169,8 +169,9 @@ pub(super) struct LogRecord {
     pub(super) reported_activity: Vec<v1::ActivityCount>,
     /// Those events, each with its activity.
     pub(super) unkeyed_events: Vec<(String, Moment)>,
-    /// The activity of each later event, hashed.
-    activity_digests: BTreeMap<u64, blake3::Hash>,
+    /// The activity of each later event, in log order, by its number in `activity_numbers`.
+    event_activities: Vec<(u64, usize)>,
+    activity_numbers: BTreeMap<String, usize>,
 }
 
 impl LogRecord {
@@ -211,7 +212,8 @@ impl LogRecord {
             counted_activity: BTreeMap::new(),
             reported_activity: Vec::new(),
             unkeyed_events: Vec::new(),
-            activity_digests: BTreeMap::new(),
+            event_activities: Vec::new(),
+            activity_numbers: BTreeMap::new(),
         }
     }
 
@@ -337,8 +339,9 @@ impl LogRecord {
             activity_of(entry).filter(|_| query.activity && placement == Placement::Within)
         {
             if self.kinds_from.is_some() {
-                self.activity_digests
-                    .insert(index, blake3::hash(activity.as_bytes()));
+                let next = self.activity_numbers.len();
+                let number = self.activity_numbers.entry(activity).or_insert(next);
+                self.event_activities.push((index, *number));
             } else {
                 self.unkeyed_events
                     .push((activity.clone(), Moment::from_entry(entry)));
@@ -499,7 +502,11 @@ impl LogRecord {
             Some(kind) => {
                 entry.is(kind) && entry.is_of_all_tenants == (key.tenant_id == ALL_TENANTS)
             }
-            None => self.activity_digests.get(&index) == Some(&blake3::hash(key.value.as_bytes())),
+            None => self.activity_numbers.get(&key.value).is_some_and(|number| {
+                self.event_activities
+                    .binary_search(&(index, *number))
+                    .is_ok()
+            }),
         };
         if is_carried {
             Ok(entry)

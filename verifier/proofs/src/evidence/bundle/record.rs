@@ -1,7 +1,5 @@
 //! Checks the record in an audit file: docs/reference/formats.md, section 22.5.
 
-use std::collections::BTreeSet;
-
 use proofline_proto::v1;
 use prost::bytes::Bytes;
 
@@ -118,6 +116,14 @@ impl ProvenRecord<'_> {
         })
     }
 
+    /// Reads the index and the exact bytes of each entry again.
+    pub fn exact_entries(&self) -> impl Iterator<Item = (u64, Bytes)> {
+        (0..self.members.pages).flat_map(|number| {
+            let (page, _) = page(&self.members, number).expect("the page was read before");
+            page.entries.into_iter().map(|it| (it.index, it.entry))
+        })
+    }
+
     /// Makes the last check, and returns whether it passed. Nobody signs the tables, so they count
     /// only if the proven entries give the same bytes.
     pub fn check_tables(&self, checklist: &mut Checklist, rebuilt: RebuiltTables<'_>) -> bool {
@@ -188,7 +194,7 @@ fn prove(
     let repairs = logs.iter().filter_map(ProvenLog::repair_before).collect();
     let mut record = RecordVerifier::new(query).after_repairs(repairs);
 
-    let mut indexes = BTreeSet::new();
+    let mut indexes = Vec::new();
     for number in 0..members.pages {
         let (page, reported) = page(members, number)?;
         let basis = PageBasis::from_page(&page, members, logs)?;
@@ -197,6 +203,7 @@ fn prove(
         indexes.extend(page.entries.iter().map(|entry| entry.index));
     }
 
+    indexes.sort_unstable();
     let mut lists = ProvenLists::default();
     lists::verify(members, logs, entries, &mut lists)?;
     for (entry, exact) in lists.entries(0..u64::MAX) {
@@ -204,7 +211,7 @@ fn prove(
         if tenant.is_some_and(|tenant| tenant != query.tenant_id && tenant != "*") {
             return Err(RecordError::OtherTenant(entry.index).into());
         }
-        if !indexes.contains(&entry.index.0) {
+        if indexes.binary_search(&entry.index.0).is_err() {
             entries.verify_shown(&entry, lists::registry_at(logs, entry.index.0)?)?;
         }
     }

@@ -414,7 +414,9 @@ fn parse(content: DocumentContent, _: InputPosition) -> Result<Vec<ParsedRecord>
 
     let repaired = |_| serde_json::from_slice(&replace_lone_surrogates(text.as_bytes()));
     match serde_json::from_str(&text).or_else(repaired) {
-        Ok(document) => Ok(proofline_targets::read(&document, replace_lone_surrogates)),
+        Ok(document) => Ok(proofline_targets::read(&document, |json| {
+            replace_lone_surrogates(json).into_owned()
+        })),
         Err(error) => {
             let reason = format!("the record that begins here is not valid JSON: {error}");
             Err(Damage::error(reason, text))

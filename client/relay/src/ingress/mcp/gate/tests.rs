@@ -215,7 +215,7 @@ async fn each_call_has_one_outcome() {
         );
     }
     assert_eq!(
-        at(&told, "/v1/ask/q-read/outcome")[0]["result"],
+        at(&told, "/v1/ask/q-read/outcome")[0]["result"]["structuredContent"],
         json!({ "rows": 3 })
     );
 }

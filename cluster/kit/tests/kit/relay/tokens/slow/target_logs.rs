@@ -433,13 +433,39 @@ async fn access_review_has_the_use_of_each_scope_and_a_targets_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn evidence_for_a_control_warns_that_it_omits_target_logs() {
+async fn no_view_counts_a_targets_run_as_blocked() {
     let story = imported_story().await;
+    let kit = &story.site.kit;
 
-    let line = "evidence export --control EU-AI-ACT-14 --from 0 --out ./control.zip";
-    let (_, stdout, stderr) = run(&story.site.kit, line);
-    let said = stdout + &stderr;
-    assert!(said.contains("only a pack reads the logs"), "{said}");
+    text(
+        kit,
+        "evidence export --control EU-AI-ACT-14 --from 0 --out ./control.zip",
+    );
+    let control = AuditFile::read(kit.path("control.zip").as_ref());
+    assert_eq!(
+        control.table("ran-despite-block", "session|verdict"),
+        ["child|denied"]
+    );
+
+    let calls =
+        |outcome| json(kit, &format!("log calls --tool drop --outcome {outcome}"))["calls"].take();
+    assert_eq!(
+        column(&calls("ran-despite-block"), "state"),
+        ["ran despite the block"]
+    );
+    assert_eq!(calls("none"), json!([]));
+    let csv = text(kit, "log calls --tool drop --format csv");
+    assert!(csv.contains("ran despite the block"), "{csv}");
+
+    let console = Console::start(kit, "acme").await;
+    console.indexed_page("/calls").await;
+    for path in ["/agents?id=agent-1", "/calls?outcome=ran-despite-block"] {
+        let page = console.page(path).await.to_lowercase();
+        assert!(
+            page.contains("ran despite the block") && !page.contains("only tried"),
+            "{path}: {page}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

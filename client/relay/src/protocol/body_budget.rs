@@ -1,0 +1,55 @@
+//! The bytes of the bodies that the relay works on at once. Reading one takes many times its size.
+
+use std::time::Duration;
+
+use crate::fair_share::{FairShare, SharePermit};
+
+/// Of every request. Sixteen payloads of a mebibyte fit, in base64.
+pub(crate) const BODY_BYTES_MAX: usize = 24 << 20;
+/// Bodies up to this size have a reserve, so that large ones cannot hold up verdicts.
+pub(crate) const SMALL_BYTES_MAX: usize = 64 << 10;
+const SMALL_BUDGET_BYTES: usize = 16 << 20;
+const LARGE_BUDGET_BYTES: usize = 32 << 20;
+/// Shorter than the packages wait for an answer.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Clones share the budget.
+#[derive(Clone, Debug)]
+pub(crate) struct BodyBudget {
+    small: FairShare,
+    large: FairShare,
+}
+
+/// Whether the budget has room for a body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BodyRoom {
+    Taken,
+    Lacking,
+}
+
+impl Default for BodyBudget {
+    fn default() -> Self {
+        Self {
+            small: FairShare::new(SMALL_BUDGET_BYTES),
+            large: FairShare::new(LARGE_BUDGET_BYTES),
+        }
+    }
+}
+
+impl BodyBudget {
+    /// Waits a moment for room. Of a longer body than [`BODY_BYTES_MAX`], no more is kept.
+    pub(crate) async fn take(&self, caller: &str, bytes: usize) -> (BodyRoom, Option<SharePermit>) {
+        let budget = if bytes <= SMALL_BYTES_MAX {
+            &self.small
+        } else {
+            &self.large
+        };
+        match budget
+            .take(caller, bytes.min(BODY_BYTES_MAX), ROOM_TIMEOUT)
+            .await
+        {
+            None => (BodyRoom::Lacking, None),
+            permit => (BodyRoom::Taken, permit),
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! A table of calls with a limit reads only the end of the log, and has the first rows of the whole one.
+
+use proofline_cluster::spiffe;
+use proofline_kit::{Kit, expect, inputs::RULES, prelude::*};
+use proofline_testing::quick_or_full;
+use proofline_util::clock::now_unix_ns;
+use proptest::{collection::vec, prelude::*};
+use serde_json::{Value, json};
+
+const STEPS: usize = 900;
+
+/// Returns the events of a step. Its call may repeat an earlier one, be reported late, or end much later.
+fn events(number: usize, [session, tool, age, delay]: [u8; 4]) -> Vec<(usize, Value)> {
+    let tool = ["search", "search", "drop", "refund"][usize::from(tool % 4)];
+    let id = format!("{number:032x}");
+    let age_ns = [0, 0, 0, 1, 5_000][usize::from(age % 5)] * 1_000_000_000;
+    let base = json!({
+        "session": { "session_id": format!("s{}-{}", number / 120, session % 5) },
+        "attribution": {
+            "initiator": { "kind": "human", "subject": "ann" },
+            "agent": { "agent_id": format!("agent-{}", session % 5 % 2) },
+        },
+    });
+
+    let mut intent = base.clone();
+    intent["event_id"] = id.clone().into();
+    intent["observed_unix_ns"] = (now_unix_ns() - age_ns).to_string().into();
+    intent["action_intent"] =
+        json!({ "verb": "tool_call", "tool": { "name": tool }, "action_digest": "11".repeat(32) });
+    let mut outcome = base;
+    outcome["action_outcome"] =
+        json!({ "intent_event_id": id, "status": "succeeded", "records": 1 });
+
+    let ends_at = match delay % 8 {
+        _ if tool != "search" && delay % 16 != 0 => None,
+        0 => Some(number + usize::from(delay)),
+        1 => Some(number.saturating_sub(usize::from(delay))),
+        2 => None,
+        _ => Some(number),
+    };
+    let outcome = ends_at.map(|step| (step, outcome));
+    [(number, intent)].into_iter().chain(outcome).collect()
+}
+
+fn check(steps: Vec<[u8; 4]>) {
+    let kit = Kit::start();
+    kit.activate(&[&kit.write("rules.cedar", RULES)]);
+    let mut all = Vec::from_iter(
+        steps
+            .into_iter()
+            .enumerate()
+            .flat_map(|(number, it)| events(number, it)),
+    );
+    all.sort_by_key(|(step, _)| *step);
+    let lines = Vec::from_iter(all.iter().map(|(_, event)| event.to_string()));
+    kit.write("events.jsonl", &lines.join("\n"));
+    kit.json(&["access", "keys", "generate", &kit.path("own.pem")]);
+    let register = format!(
+        "access collector register own --key own.pem --vantage self-reported --spiffe-id {} --tenant acme --signer {}",
+        spiffe("admin"),
+        kit.signer("alice")
+    );
+    let append = "event append events.jsonl --collector own --key own.pem --tenant acme";
+    for line in [&register, append] {
+        expect(&kit.typed("admin", line), 0, "");
+    }
+
+    let table = |options: &str| {
+        let line = format!("log calls --tenant acme {options}");
+        kit.json(&Vec::from_iter(line.split_whitespace()))
+    };
+    let mut short_reads = 0;
+    for filter in [
+        "",
+        "--agent agent-1",
+        "--verdict held",
+        "--outcome succeeded",
+        "--from 1h",
+    ] {
+        let whole = table(filter);
+        let rows = whole["calls"].as_array().unwrap();
+        for limit in [1, 12] {
+            let newest = table(&format!("{filter} --limit {limit}"));
+            assert_eq!(
+                newest["calls"].as_array().unwrap(),
+                &rows[..limit],
+                "{filter}"
+            );
+            assert_eq!(
+                newest["listed_since_unix_ns"],
+                rows[limit - 1]["happened_unix_ns"]
+            );
+            assert!(newest["total"].is_null());
+            short_reads +=
+                usize::from(newest["summary"]["from_index"] != whole["summary"]["from_index"]);
+        }
+        assert_eq!(
+            table(&format!("{filter} --limit 1 --count"))["total"],
+            whole["total"]
+        );
+    }
+    assert!(short_reads >= 3, "{short_reads}");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: quick_or_full(1, 20),
+        max_shrink_iters: 0,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn limited_table_begins_the_whole_one(steps in vec(any::<[u8; 4]>(), STEPS)) {
+        check(steps);
+    }
+}
