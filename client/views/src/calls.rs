@@ -28,7 +28,7 @@ pub use self::{
     row::{CallApproval, CallOutcome, CallReport, CallRow, CallVerdict},
     rows::CallRows,
     table::{CallTable, unserved_notice},
-    targets::{NOT_SEEN, check_targets},
+    targets::{NOT_SEEN, check_targets, targets_since},
 };
 use crate::describe;
 

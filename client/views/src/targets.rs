@@ -50,19 +50,6 @@ pub async fn collectors(tenant: &str, connection: &Connection) -> Result<Vec<v1:
     Ok(of_targets.map(collector::key).collect())
 }
 
-/// Reconciles what targets have recorded since a time. `None` if no collector reports for a target.
-pub async fn since(
-    unix_ns: u64,
-    tenant: &str,
-    purpose: &str,
-    connection: &Connection,
-) -> Result<Option<TargetReport>> {
-    let query = TargetQuery::since(unix_ns, tenant, purpose, connection);
-    query
-        .run_if_any(crate::containment::history(tenant, connection))
-        .await
-}
-
 impl<'a> TargetQuery<'a> {
     /// Selects all records of what has happened since a time.
     pub(crate) fn since(

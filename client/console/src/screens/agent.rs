@@ -139,7 +139,8 @@ impl Screen for AgentScreen {
             Some(entries.find(|it| call::is_blocked(it))?.committed_unix_ns)
         });
         if let Some(since_ns) = first_block {
-            let reading = views::targets::since(since_ns, &view.tenant, PURPOSE, view.connection());
+            let reading =
+                views::calls::targets_since(since_ns, &view.tenant, PURPOSE, view.connection());
             let report = targets::in_time(reading).await?;
             view.update(|screen| screen.targets = report);
         }

@@ -29,6 +29,9 @@ impl JsonScanner {
     pub(crate) fn step(&mut self, byte: u8) {
         let is_escaped = std::mem::take(&mut self.is_escaped);
         match (self.string, byte) {
+            (Some(StringKind::Blank), byte) if is_escaped && !b"nrt".contains(&byte) => {
+                self.string = Some(StringKind::Other);
+            }
             (Some(_), _) if is_escaped => {}
             (Some(_), b'\\') => self.is_escaped = true,
             (Some(_), b'"') => self.string = None,

@@ -44,6 +44,19 @@ pub async fn check_targets(
     ))
 }
 
+/// Reconciles what targets have recorded since a time. `None` if no collector reports for a target.
+pub async fn targets_since(
+    unix_ns: u64,
+    tenant: &str,
+    purpose: &str,
+    connection: &Connection,
+) -> Result<Option<TargetReport>> {
+    let query = TargetQuery::since(unix_ns, tenant, purpose, connection);
+    query
+        .run_if_any(containment::history(tenant, connection))
+        .await
+}
+
 /// What targets have recorded since some calls happened.
 #[derive(Debug, Default)]
 pub(super) struct TargetNotes {

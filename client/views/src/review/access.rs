@@ -16,11 +16,12 @@ use serde::Serialize;
 use super::grants::{TenantGrants, WITHOUT_HISTORY};
 use crate::{
     basis::WithBasis,
+    calls::targets_since,
     clock::now_ns,
     connection::Connection,
     json::Decimal,
     lineage::{self, QueryResult, Window},
-    targets::{self, TargetReport},
+    targets::TargetReport,
 };
 
 /// The credentials of a session, and what it reached with them.
@@ -221,7 +222,7 @@ pub async fn access(
     // A target's log may arrive long after the window.
     let mut targets = None;
     if let Some(since_ns) = since_ns {
-        targets = targets::since(since_ns, tenant, &window.purpose, connection).await?;
+        targets = targets_since(since_ns, tenant, &window.purpose, connection).await?;
     }
     let seen_run = targets
         .iter()

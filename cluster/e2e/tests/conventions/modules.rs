@@ -26,7 +26,7 @@ const LEDGER_LAYERS: &[&[&str]] = &[
 
 /// The modules of the relay in layers, lowest first.
 const RELAY_LAYERS: &[&[&str]] = &[
-    &["clock", "config", "in_flight", "protocol"],
+    &["clock", "config", "fair_share", "in_flight", "protocol"],
     &["identity"],
     &["storage"],
     &["delivery"],

@@ -13,7 +13,8 @@ const STEPS: usize = 900;
 fn events(number: usize, [session, tool, age, delay]: [u8; 4]) -> Vec<(usize, Value)> {
     let tool = ["search", "search", "drop", "refund"][usize::from(tool % 4)];
     let id = format!("{number:032x}");
-    let age_ns = [0, 0, 0, 1, 5_000][usize::from(age % 5)] * 1_000_000_000;
+    // A call whose collector's clock is ahead happened at its commit.
+    let ahead_s = [60, 60, 60, 0, -5_000][usize::from(age % 5)];
     let base = json!({
         "session": { "session_id": format!("s{}-{}", number / 120, session % 5) },
         "attribution": {
@@ -24,7 +25,10 @@ fn events(number: usize, [session, tool, age, delay]: [u8; 4]) -> Vec<(usize, Va
 
     let mut intent = base.clone();
     intent["event_id"] = id.clone().into();
-    intent["observed_unix_ns"] = (now_unix_ns() - age_ns).to_string().into();
+    intent["observed_unix_ns"] = now_unix_ns()
+        .saturating_add_signed(ahead_s * 1_000_000_000)
+        .to_string()
+        .into();
     intent["action_intent"] =
         json!({ "verb": "tool_call", "tool": { "name": tool }, "action_digest": "11".repeat(32) });
     let mut outcome = base;
@@ -53,7 +57,7 @@ fn check(steps: Vec<[u8; 4]>) {
     );
     all.sort_by_key(|(step, _)| *step);
     let lines = Vec::from_iter(all.iter().map(|(_, event)| event.to_string()));
-    kit.write("events.jsonl", &lines.join("\n"));
+
     kit.json(&["access", "keys", "generate", &kit.path("own.pem")]);
     let register = format!(
         "access collector register own --key own.pem --vantage self-reported --spiffe-id {} --tenant acme --signer {}",
@@ -61,8 +65,10 @@ fn check(steps: Vec<[u8; 4]>) {
         kit.signer("alice")
     );
     let append = "event append events.jsonl --collector own --key own.pem --tenant acme";
-    for line in [&register, append] {
-        expect(&kit.typed("admin", line), 0, "");
+    expect(&kit.typed("admin", &register), 0, "");
+    for part in lines.chunks(lines.len() / 3 - 20) {
+        kit.write("events.jsonl", &part.join("\n"));
+        expect(&kit.typed("admin", append), 0, "");
     }
 
     let table = |options: &str| {

@@ -29,6 +29,7 @@ impl CallGrouper {
         };
 
         let named = |name: &[u8]| (!name.is_empty()).then(|| hashed((session, name)));
+        let of_action = |digest: &[u8]| (!digest.is_empty()).then(|| hashed(digest));
         let links = match part {
             Part::Report(report) => {
                 let caller = report.guards_session(session).unwrap_or(session);
@@ -39,14 +40,21 @@ impl CallGrouper {
                     request.map(hashed),
                     named(&report.event_id),
                     named(&report.action_key),
-                    named(&report.action_digest),
+                    of_action(&report.action_digest),
                     (!report.call_id.is_empty())
                         .then(|| hashed((caller, &report.call_id, &report.tool))),
                 ]
             }
-            Part::End(end) => vec![end.stated_attempt.map(hashed), named(&end.report_id)],
+            Part::End(end) => vec![
+                Some(hashed(end.index)),
+                end.stated_attempt.map(hashed),
+                named(&end.report_id),
+            ],
             Part::Answer(answer) => {
-                vec![Some(hashed(answer.request)), named(&answer.action_digest)]
+                vec![
+                    Some(hashed(answer.request)),
+                    of_action(&answer.action_digest),
+                ]
             }
             Part::Seal(_) => {
                 self.sealed.insert(hashed(Some(session)));

@@ -477,3 +477,39 @@ async fn order_that_waited_reaches_the_backup_and_spares_later_payloads() {
     assert_eq!(backup.decryptable("backup"), indexes[3..]);
     expect(&backup.rehearse("backup"), 0, "");
 }
+
+#[tokio::test]
+async fn erasure_and_expiry_reach_payloads_whose_turn_is_far() {
+    let mut backup = PayloadBackup::start().await;
+    for session in ["a", "b", "c", "d"] {
+        let drafts = (0..600).map(|number| call(session, "search", format!("{number}")));
+        let uploads = append_drafts(&backup.kit, &mut backup.gateway, drafts.collect(), &[0]).await;
+        assert!(
+            upload(&backup.kit, 0, &uploads)
+                .await
+                .iter()
+                .all(Option::is_none)
+        );
+    }
+    let live = |backup: &PayloadBackup| {
+        backup.update();
+        backup
+            .key_files()
+            .iter()
+            .map(|it| it.live().count())
+            .sum::<usize>()
+    };
+    assert_eq!([live(&backup), live(&backup)], [2_400; 2]);
+
+    // The turn has come to the second thousand.
+    erase(&backup.kit, "--session a");
+    assert_eq!(live(&backup), 1_800);
+
+    let retention = format!("payload retention set 1 --reason test {REGISTRARS}");
+    expect(&for_tenant(&backup.kit, "admin", &retention), 0, "");
+    assert_eq!(live(&backup), 1_800);
+    backup.kit.advance(3 * DAY);
+    backup.add("later").await;
+    proofline_kit::eventually("the payloads expire", async || live(&backup) < 1_800).await;
+    assert_eq!(live(&backup), 3);
+}

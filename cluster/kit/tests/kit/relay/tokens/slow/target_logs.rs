@@ -459,7 +459,7 @@ async fn no_view_counts_a_targets_run_as_blocked() {
 
     let console = Console::start(kit, "acme").await;
     console.indexed_page("/calls").await;
-    for path in ["/agents?id=agent-1", "/calls?outcome=ran-despite-block"] {
+    for path in ["/agent?id=agent-1", "/calls?outcome=ran-despite-block"] {
         let page = console.page(path).await.to_lowercase();
         assert!(
             page.contains("ran despite the block") && !page.contains("only tried"),
