@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum};
 use proofline_cluster::{Binaries, TENANT, Tls};
 
@@ -149,7 +149,24 @@ async fn rules(bench: &BenchOptions) -> Result<()> {
                 forbid(principal, action in Action::"intent", resource) when {{ context.tool {test} }};"#
             )?;
         }
-        running.activate(&admin, &text).await?;
+        let file = running.cluster.plan.root.join("rules.cedar");
+        std::fs::write(&file, text)?;
+        let mut activate = Command::new(Binaries::beside_current()?.path("proofline"));
+        activate
+            .args(["rules", "activate", "--yes", "--reason", "a measurement"])
+            .arg(file)
+            .env("PROOFLINE_PROFILE", running.cluster.plan.profile("admin"))
+            .env("PROOFLINE_TENANT", TENANT);
+        for operator in ["alice", "bob"] {
+            let key = running.cluster.plan.operator_key(operator);
+            activate.arg(format!("--signer={operator}={}", key.display()));
+        }
+        let output = activate.output()?;
+        ensure!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
 
         let before = total_processor_time(&running.processes())?;
         let first = round * CALLS_PER_RULE_SET;

@@ -53,7 +53,14 @@ pub(super) async fn measure(bench: &BenchOptions) -> Result<()> {
         (alone, "alone".to_owned()),
         (beside, format!("beside {WAITING_AGENTS} waiting agents")),
     ];
-    report::print_rows("verdicts", &rows.map(|(row, note)| Row { note, ..row }));
+    report::print_rows(
+        "verdicts",
+        &rows.map(|(row, note)| Row {
+            nodes: 1,
+            note,
+            ..row
+        }),
+    );
     for stream in waiting.iter().flatten() {
         let answer = stream.try_read(&mut [0]);
         ensure!(answer.is_err(), "a wait was ended early");
@@ -88,12 +95,14 @@ async fn wait_for_approvals(relay: &RunningRelay, caller: u64) -> Result<Vec<Tcp
         let id = format!("held-{caller}-{number}");
         let request = json!({ "id": id, "session": id, "tool": "deploy", "arguments": {}, "timeout_ms": 30_000 });
         let answer = connection.post("/v1/ask", &request).await?;
-        let path = answer.get("wait").and_then(Value::as_str);
-        let path = path.with_context(|| format!("a call was not held: {answer}"))?;
+        ensure!(
+            answer.get("wait").is_some(),
+            "a call was not held: {answer}"
+        );
 
         let mut stream = TcpStream::connect(relay.address).await?;
         let head = format!(
-            "GET {path}?wait_s=600 HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\r\n"
+            "GET /v1/ask/{id}?wait_s=600 HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\r\n"
         );
         stream.write_all(head.as_bytes()).await?;
         streams.push(stream);

@@ -12,7 +12,8 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use axum::{Extension, Router, middleware};
+use axum::{Extension, Router, body::Body, extract::Request, middleware};
+use hyper::body::Incoming;
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     server::conn::auto,
@@ -24,6 +25,7 @@ use tokio::{
     sync::Semaphore,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tower::ServiceBuilder;
 
 use self::activity::Activity;
 use crate::{
@@ -190,12 +192,16 @@ async fn serve(
     stop: CancellationToken,
 ) {
     let activity = Activity::default();
-    let routes = routes
-        .layer(Extension(origin))
+
+    // A layer on the router would copy every route for each connection.
+    let routes = ServiceBuilder::new()
+        .map_request(|request: Request<Incoming>| request.map(Body::new))
         .layer(middleware::from_fn_with_state(
             activity.clone(),
             Activity::track,
-        ));
+        ))
+        .layer(Extension(origin))
+        .service(routes);
 
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
@@ -228,7 +234,7 @@ async fn serve(
 
 #[cfg(test)]
 mod tests {
-    use axum::{body::Body, routing::get};
+    use axum::routing::get;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
