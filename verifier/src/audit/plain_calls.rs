@@ -8,8 +8,9 @@ use std::io::{BufReader, Write as _};
 
 use flate2::{Compression, read::DeflateDecoder, write::DeflateEncoder};
 use proofline_proofs::LogEntry;
+use proofline_proto::built_in::UNMATCHED_OUTCOME;
 use proofline_proto::risk::EXCEPTION_PREFIX;
-use proofline_proto::v1::{self, Verdict};
+use proofline_proto::v1::Verdict;
 
 use super::layout6::{CallTable, Row};
 use crate::model::call;
@@ -103,9 +104,8 @@ fn group(
     for ((entry, is_within), number) in entries.chain(listed.map(|it| (it, false))).zip(0..) {
         let part = Part::from_entry(&entry);
         let is_call = matches!(part, Some((_, Part::Report(_) | Part::End(_))));
-        let is_remarkable = call::findings(&entry).any(|it| {
-            it.kind() == v1::FindingKind::BuiltIn || it.rule_id.starts_with(EXCEPTION_PREFIX)
-        });
+        let is_remarkable = call::findings(&entry)
+            .any(|it| it.rule_id == UNMATCHED_OUTCOME || it.rule_id.starts_with(EXCEPTION_PREFIX));
         ends.push((is_within && is_call && !is_remarkable).then_some(number));
         grouper.add(part.as_ref());
     }
@@ -155,6 +155,7 @@ fn is_plain(call: &Call) -> bool {
     is_allowed
         && !call.ends.is_empty()
         && call.fate() == Fate::Ran
+        && call.run_despite_block().is_none()
         && !call.is_self_test()
         && !call.exceeds_purpose()
 }
