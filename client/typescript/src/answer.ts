@@ -30,8 +30,9 @@ export class NotAllowed extends Error {
 
   constructor(readonly answer: Answer) {
     const { explanation, grant, message, verdict } = answer;
+    // Only the message names the groups that must approve.
     const nextStep =
-      grant === undefined
+      grant === undefined || message.includes(" must grant it ")
         ? message
         : `A responder can grant it with \`${grant}\`. Then repeat the call.`;
     super(

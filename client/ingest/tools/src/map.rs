@@ -323,7 +323,17 @@ impl ToolMap {
 
     /// Returns whether a call of a tool, or of any tool, can have a quantity before it runs.
     pub fn gives(&self, tool: Option<&str>, quantity: Quantity) -> bool {
-        self.specs(tool).any(|spec| spec.gives(quantity))
+        let counts_resources = tool.is_some() && matches!(quantity, Quantity::Records);
+        self.specs(tool)
+            .any(|spec| spec.gives(quantity) || (counts_resources && spec.requests_its_resources()))
+    }
+
+    /// Returns the tools of which only the result shows how many records they read.
+    pub fn unannounced_reads(&self) -> impl Iterator<Item = &str> {
+        let is_unannounced =
+            |spec: &ToolSpec| spec.records.is_some() && !spec.gives(Quantity::Records);
+        self.all_tools()
+            .filter_map(move |(name, spec)| is_unannounced(spec).then_some(name.as_str()))
     }
 
     /// Returns the currencies of the amounts.

@@ -109,8 +109,18 @@ impl ToolSpec {
             Quantity::ResourceAmount => {
                 self.gives(Quantity::Amount) && self.resource.iter().any(names_resource)
             }
-            Quantity::Records => self.requested_records().is_some(),
+            Quantity::Records => {
+                self.requested_records().is_some() || self.default_records.is_some()
+            }
         }
+    }
+
+    /// Returns whether the resources that its arguments name are the records that it asks for.
+    pub(crate) fn requests_its_resources(&self) -> bool {
+        let is_named = |it: &ToolResource| it.uri.is_of_intent() && it.uri.arguments().count() > 0;
+        !self.gives(Quantity::Records)
+            && self.verb != v1::ActionVerb::Payment
+            && self.resource.iter().any(is_named)
     }
 
     /// Returns the argument with the number of records, which `records` may name too.

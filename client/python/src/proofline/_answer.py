@@ -85,7 +85,8 @@ class Answer:
             return self.message
         if self.verdict == "deny":
             return self.explanation
-        if self.grant:
+        # Only the message names the groups that must approve.
+        if self.grant and " must grant it " not in self.message:
             return (
                 f"{self.explanation} A responder can grant it with `{self.grant}`. "
                 "Then repeat the call."

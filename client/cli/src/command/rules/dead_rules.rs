@@ -55,11 +55,11 @@ pub(super) fn warnings(set: &RuleSet, activated: &ToolMap) -> String {
             }
             None => match rule.needs_maps().then(|| rule.gap(&maps)).flatten() {
                 Some(gap) => format!("matches no call that tool maps read: {gap}"),
-                None if rule.limits_records() && !maps.gives(None, Quantity::Records) => {
-                    "stops only the read after the one that exceeds it, because no map says how many \
-                     records a call asks for. Name that argument in `requested_records`"
-                        .to_owned()
-                }
+                None if rule.limits_records() && maps.unannounced_reads().next().is_some() => format!(
+                    "stops only the read after the one that exceeds it, because the map of {} does not say \
+                     how many records a call asks for. Name that argument in `requested_records`",
+                    Vec::from_iter(maps.unannounced_reads()).join(", ")
+                ),
                 None => return rule.amounts(id, activated),
             },
         };

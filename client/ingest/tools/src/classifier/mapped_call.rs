@@ -1,5 +1,6 @@
 //! The intent and the effects of a call whose tool is in the map.
 
+use crate::spec::Quantity;
 use std::collections::BTreeSet;
 
 use proofline_format::limits::EVENT_LIST_MAX;
@@ -99,10 +100,15 @@ impl MappedCall<'_> {
             Some(AmountSource::Paid { .. } | AmountSource::Refunded { .. }) | None => 0,
         };
 
-        let requested_records = self.requested_records().unwrap_or_else(|path| {
-            unreadable.push(UnreadableValue::at(path, &before));
-            0
-        });
+        let requested_records = match self.requested_records() {
+            // Its outcome will count them, and a limit must stop it before that.
+            _ if map.keeps_lists && self.tool.requests_its_resources() => resources.len() as u64,
+            Ok(count) => count,
+            Err(path) => {
+                unreadable.push(UnreadableValue::at(path, &before));
+                0
+            }
+        };
 
         let name = [tool.server_id.as_str(), &tool.name].join("/");
         let tool_uri = format!("tool:{}", name.trim_start_matches('/'));
@@ -404,7 +410,7 @@ impl MappedCall<'_> {
         let is_payment = map.keeps_lists && self.tool.verb == v1::ActionVerb::Payment;
         let records = match &self.tool.records {
             Some(path) if path.root != PathRoot::Arguments => self.count_records(path),
-            _ if self.tool.requested_records().is_some() => requested(),
+            _ if self.tool.gives(Quantity::Records) => requested(),
             _ if is_payment => Some(0),
             _ => Some(resources.len() as u64),
         };
@@ -473,7 +479,7 @@ impl MappedCall<'_> {
     /// Many tools take 0 or -1 for "all", so those are no numbers of records.
     fn requested_records(&self) -> Result<u64, &JsonPath> {
         let Some(path) = self.tool.requested_records() else {
-            return Ok(0);
+            return Ok(self.tool.default_records.unwrap_or(0));
         };
         if path.is_missing(&self.values) && !path.is_in_empty_list(&self.values) {
             return self.tool.default_records.ok_or(path);

@@ -230,3 +230,40 @@ async fn overflow_of_daily_totals_allows_nothing_and_stops_one_agent_for_a_day()
         assert!(is_paid("busy", customer).await, "{customer}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn limit_stops_a_read_by_ids_before_it_runs() {
+    const MAP: &str = r#"
+        [tool.get]
+        verb = "resource_read"
+        resource = [{ uri = "crm://customers/{arguments.ids}" }]
+
+        [tool.report]
+        verb = "resource_read"
+        default_records = 4"#;
+    const RULES: &str = r#"@id("reads") @containment("deny") @severity("high")
+        forbid(principal, action == Action::"resource_read", resource) when { context.person_records_day > 5 };"#;
+
+    let kit = Kit::start();
+    kit.activate(&[
+        &kit.write("own.cedar", RULES),
+        "--tools",
+        &kit.write("crm.toml", MAP),
+    ]);
+    let relayed = RelayFixture::beside(kit, RelaySettings::default());
+
+    // No call has an outcome, so they all count as parallel ones.
+    let calls = [
+        ("get", json!(["a", "b", "c"]), true),
+        ("get", json!(["d", "e", "f"]), false),
+        ("report", json!(null), false),
+        ("get", json!("g"), true),
+        ("get", json!("h"), true),
+        ("get", json!("i"), false),
+    ];
+    for (number, (tool, ids, may_run)) in calls.into_iter().enumerate() {
+        let request = json!({ "session": format!("s{number}"), "tool": tool, "arguments": { "ids": ids }, "timeout_ms": 30_000 });
+        let (_, answer) = relayed.call("POST", "/v1/ask", &request).await;
+        assert_eq!(answer["go"], may_run, "{number}: {answer}");
+    }
+}
