@@ -235,19 +235,20 @@ impl Authorizer {
         wait: Duration,
     ) -> Result<AuthorizationResponse, ApiError> {
         let key = request_id(caller, id);
-        let mut found = self
-            .recheck(
-                &key,
-                self.requests.find(&key)?,
-                IdReuse::Forbidden,
-                self.logged.deadline(),
-            )
-            .await?;
+
+        // The large steps are boxed, because thousands of these futures may wait at once.
+        let mut found = Box::pin(self.recheck(
+            &key,
+            self.requests.find(&key)?,
+            IdReuse::Forbidden,
+            self.logged.deadline(),
+        ))
+        .await?;
         if matches!(found, RequestLookup::NotFound) {
-            let answer = until_current(|| {
+            let answer = Box::pin(until_current(|| {
                 self.take_over(id, caller, recipient)
                     .map_err(ApiError::asking_to_resend)
-            })
+            }))
             .await?;
             if answer.wait.is_none() {
                 return Ok(answer);
@@ -283,7 +284,7 @@ impl Authorizer {
                 .resolve(Arc::clone(&open), attempt, recipient, deadline);
             answer.map_err(ApiError::asking_to_resend)
         };
-        until_current(poll).await
+        Box::pin(until_current(poll)).await
     }
 
     /// Serves the waits for approvals, and never returns.

@@ -101,7 +101,7 @@ impl ApprovalTracker {
         let deadline = Instant::now() + wait;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            match self.states(index).await {
+            match Box::pin(self.states(index)).await {
                 Ok(states) if states.iter().any(|state| *state != ApprovalState::Waiting) => {
                     return true;
                 }
