@@ -43,7 +43,7 @@ mod verdicts;
 
 use std::{sync::Arc, time::Duration};
 
-use futures::TryFutureExt as _;
+use futures::{FutureExt as _, TryFutureExt as _};
 use proofline_client::Proposer;
 use tokio::time::Instant;
 
@@ -237,18 +237,21 @@ impl Authorizer {
         let key = request_id(caller, id);
 
         // The large steps are boxed, because thousands of these futures may wait at once.
-        let mut found = Box::pin(self.recheck(
-            &key,
-            self.requests.find(&key)?,
-            IdReuse::Forbidden,
-            self.logged.deadline(),
-        ))
-        .await?;
+        let mut found = self
+            .recheck(
+                &key,
+                self.requests.find(&key)?,
+                IdReuse::Forbidden,
+                self.logged.deadline(),
+            )
+            .boxed()
+            .await?;
         if matches!(found, RequestLookup::NotFound) {
-            let answer = Box::pin(until_current(|| {
+            let answer = until_current(|| {
                 self.take_over(id, caller, recipient)
                     .map_err(ApiError::asking_to_resend)
-            }))
+            })
+            .boxed()
             .await?;
             if answer.wait.is_none() {
                 return Ok(answer);
@@ -284,7 +287,7 @@ impl Authorizer {
                 .resolve(Arc::clone(&open), attempt, recipient, deadline);
             answer.map_err(ApiError::asking_to_resend)
         };
-        Box::pin(until_current(poll)).await
+        until_current(poll).boxed().await
     }
 
     /// Serves the waits for approvals, and never returns.

@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use proofline_client::CallError;
 use proofline_proto::v1::{self, ApprovalState, event::Body};
 use serde::{Deserialize, Serialize};
@@ -101,7 +102,7 @@ impl ApprovalTracker {
         let deadline = Instant::now() + wait;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            match Box::pin(self.states(index)).await {
+            match self.states(index).boxed().await {
                 Ok(states) if states.iter().any(|state| *state != ApprovalState::Waiting) => {
                     return true;
                 }
