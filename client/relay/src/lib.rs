@@ -26,6 +26,8 @@
 //! | `identity` | Callers and tokens |
 //! | `protocol`, `config` | Requests, responses, and the configuration file |
 
+// The futures of the MCP proxy nest deeper than the default permits.
+#![recursion_limit = "256"]
 #![cfg_attr(
     test,
     allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)

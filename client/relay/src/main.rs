@@ -1,6 +1,9 @@
 //! `proofline-relay`: runs the relay, and the commands that agents start next to it: hooks, and a
 //! proxy for an MCP server.
 
+// The futures of the MCP proxy nest deeper than the default permits.
+#![recursion_limit = "256"]
+
 use std::{
     path::{Path, PathBuf},
     process::ExitCode,
