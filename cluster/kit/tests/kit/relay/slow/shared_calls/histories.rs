@@ -73,8 +73,10 @@ struct Model {
 impl Model {
     fn ask(&mut self, tool: &str, is_approved: bool) -> &'static str {
         self.calls += 1;
+        // A query counts the table that it names before it runs.
+        let records = self.records + u64::from(tool == "query");
         let verdict = match tool {
-            _ if self.records > 3 || self.calls > 11 || tool == "drop" => "deny",
+            _ if records > 3 || self.calls > 11 || tool == "drop" => "deny",
             "refund" | "deploy" if !is_approved => "require_approval",
             _ => "allow",
         };
