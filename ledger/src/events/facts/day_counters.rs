@@ -2,7 +2,7 @@
 //!
 //! All agents of a tenant share a counter, but it takes room only from the one that created it. Each
 //! agent has a queue of those, from whose head it removes the ones that have run out. An agent whose
-//! queue is full reads every counter as full, so a limit stops its calls. What it reports all the same is
+//! queue is full reads every counter as full, so a limit stops its calls. What it still reports is
 //! still counted, or the other agents would read too little. The collectors' quotas bound that.
 
 use proofline_proto::units::HOUR_NS;
