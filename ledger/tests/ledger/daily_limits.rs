@@ -350,3 +350,39 @@ fn parallel_reads_count_together_until_their_outcomes() {
     assert_eq!(company.ask(0, 10, read(450)).verdict(), Verdict::Allow);
     replayed(&company.world);
 }
+
+#[test]
+fn spellings_of_an_id_share_its_limit() {
+    let limit = rule("limit", "deny", "context.resource_amount_day > 100");
+    let mut company = Company::with(&limit);
+    let mut numbers = 0..;
+    let mut pay = |id: &str| {
+        let number = numbers.next().unwrap();
+        let call = Call {
+            amount: 60,
+            ..Call::default()
+        };
+        let mut event = call.intent(number);
+        if let Some(Body::ActionIntent(intent)) = &mut event.body {
+            intent.resources[0].uri = format!("crm://customers/{id}");
+        }
+        company.report(0, [number, 0], event).verdict()
+    };
+
+    for spellings in [
+        &["e1", "E1", " e1", "e1 ", "e01", "e1/"][..],
+        &["7", "007", "7.0", "7.00"],
+        &["70", "070", "70.0"],
+        &["0", "00"],
+        &["Müßig", "MÜSSIG"],
+        &["Οδυσσεύς", "ΟΔΥΣΣΕΎΣ"],
+        &["王伟"],
+        &["王芳"],
+    ] {
+        assert_eq!(pay(spellings[0]), Verdict::Allow, "{spellings:?}");
+        for id in &spellings[1..] {
+            assert_eq!(pay(id), Verdict::Deny, "{id:?}");
+        }
+    }
+    replayed(&company.world);
+}

@@ -645,10 +645,7 @@ pub(crate) fn rule_changes_text(changes: &RuleChanges) -> String {
         text.push_str("note: all tenants share these rules and tool maps\n");
     }
     if changes.tool_maps != ChangedNames::default() {
-        text.push_str(
-            "note: changed maps apply to the next call. Below apply version 7 only relays with \
-             `activated_tool_maps` apply them, a few seconds later\n",
-        );
+        text.push_str("note: changed maps apply to the next call\n");
     }
 
     text.push_str(&facts(changes.rows()));

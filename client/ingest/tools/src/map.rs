@@ -97,7 +97,7 @@ pub struct ToolMap {
     pub(crate) requires_units: bool,
     /// Whether the log accepts long lists, and cuts that name a scheme.
     #[serde(skip)]
-    pub(crate) keeps_lists: bool,
+    pub(crate) has_whole_lists: bool,
     #[serde(skip)]
     warnings: Vec<String>,
 }
@@ -173,7 +173,7 @@ impl ToolMap {
         self.read_unmapped = later.read_unmapped.or(self.read_unmapped);
         self.has_outlines |= later.has_outlines;
         self.requires_units |= later.requires_units;
-        self.keeps_lists |= later.keeps_lists;
+        self.has_whole_lists |= later.has_whole_lists;
         self
     }
 
@@ -221,7 +221,7 @@ impl ToolMap {
     pub fn for_newest_version(self) -> Self {
         Self {
             requires_units: true,
-            keeps_lists: true,
+            has_whole_lists: true,
             ..self.with_outlines()
         }
     }

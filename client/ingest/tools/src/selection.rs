@@ -199,7 +199,7 @@ impl MapSelection {
     pub fn raise_apply_version(&mut self, version: u32) {
         if Feature::MapsInForce.is_in(version) {
             self.tools.requires_units = true;
-            self.tools.keeps_lists = Feature::WholeLists.is_in(version);
+            self.tools.has_whole_lists = Feature::WholeLists.is_in(version);
             self.digest = self.bundle_digest.map_or_else(Vec::new, Vec::from);
         }
     }

@@ -22,12 +22,12 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct ApprovalWatch {
     /// By entry. Removing one wakes its waiters.
-    watched: Mutex<BTreeMap<u64, Watched>>,
+    watched: Mutex<BTreeMap<u64, PendingRequest>>,
     has_new: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Watched {
+struct PendingRequest {
     waiters: watch::Sender<()>,
     is_in_call: bool,
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail};
 use proofline_proto::v1::{self, ApproverQuorum};
 
 use crate::{connection::Connection, json::Proto, registry};
@@ -49,12 +49,6 @@ pub async fn name_approvers(
     };
 
     for operator in &operators {
-        let counted = Vec::from_iter(request.approvers.iter().chain(&answer.approvers));
-        let is_new = |approver: &v1::Approver| {
-            counted
-                .iter()
-                .all(|it| it.operator_id != approver.operator_id && it.subject != approver.subject)
-        };
         let remaining = ApproverQuorum::remaining(needed, &answer.approvers);
 
         // A person counts once, so for the group that has the fewest others to spare.
@@ -64,18 +58,37 @@ pub async fn name_approvers(
         };
         let candidates = memberships(operator, signers, &request.tenant_id).into_iter();
         let chosen = candidates
-            .filter(|it| is_new(it) && spare(it).is_some())
+            .filter(|it| {
+                is_new(it, &request.approvers)
+                    && is_new(it, &answer.approvers)
+                    && spare(it).is_some()
+            })
             .min_by_key(spare);
         answer.approvers.extend(chosen);
     }
 
-    ensure!(
-        !answer.approvers.is_empty(),
-        "this call still needs {}, and you are not among those, or have approved it already",
-        ApproverQuorum::describe(needed)
-    );
+    if answer.approvers.is_empty() {
+        let mut own = operators
+            .iter()
+            .flat_map(|it| memberships(it, signers, &request.tenant_id));
+        let reason = if own.all(|it| is_new(&it, &request.approvers)) {
+            "you are not among those"
+        } else {
+            "you have approved it already"
+        };
+        bail!(
+            "this call still needs {}, and {reason}",
+            ApproverQuorum::describe(needed)
+        );
+    }
     answer.partial = !ApproverQuorum::remaining(needed, &answer.approvers).is_empty();
     Ok(())
+}
+
+fn is_new(approver: &v1::Approver, counted: &[v1::Approver]) -> bool {
+    counted
+        .iter()
+        .all(|it| it.operator_id != approver.operator_id && it.subject != approver.subject)
 }
 
 /// Returns an operator once for each of their groups, if they are among the signers.

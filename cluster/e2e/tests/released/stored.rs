@@ -9,6 +9,7 @@ use std::{
 
 use proofline_cluster::{Binaries, Cluster, Plan};
 use proofline_kit::eventually;
+use proofline_views::clock;
 use serde_json::Value;
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -437,7 +438,14 @@ fn assert_calls_as_recorded(stored: &StoredCluster) {
 
     assert_eq!(old.lines().count(), new.lines().count(), "{new}");
     for (old, new) in old.lines().zip(new.lines()) {
-        assert!(new.starts_with(old), "was {old}, is {new}");
+        // Nobody answers the recorded request, which expires after a day.
+        let began = old.split('"').nth(1).and_then(clock::parse_time);
+        let old = if began.is_some_and(|it| clock::now_ns() > it + 24 * clock::HOUR_NS) {
+            old.replace(r#""waiting""#, r#""not answered""#)
+        } else {
+            old.to_owned()
+        };
+        assert!(new.starts_with(&old), "was {old}, is {new}");
     }
 }
 

@@ -33,6 +33,10 @@ const RECORDS: &str = "records";
 /// These stand for the call itself, so all its calls would share a limit.
 const PSEUDO_RESOURCES: [&str; 3] = ["shell:", "tool:", "unreadable:"];
 
+/// What follows Latin, Greek, Cyrillic and Armenian. Unicode still adds cases there, and nodes of
+/// different releases must agree.
+const LATER_SCRIPTS: char = '\u{590}';
+
 /// What the reports of one call have said.
 #[derive(Clone, PartialEq, Message)]
 struct CallUsage {
@@ -121,7 +125,7 @@ impl DailyUpdate {
         let named = report.act.resources.iter().map(|it| it.uri.as_str());
         let named = named.filter(|uri| after.has_amount() && is_limited(uri));
         let (cut, named): (Vec<_>, Vec<_>) = named.partition(|uri| cut::is_placeholder(uri));
-        for resource in named.iter().map(|uri| digest("resource", uri)) {
+        for resource in named.iter().map(|uri| digest("resource", &folded(uri))) {
             if !after.resources.contains(&resource) && after.resources.len() < 2 * EVENT_LIST_MAX {
                 after.resources.push(resource);
             }
@@ -306,4 +310,18 @@ impl CallUsage {
 
 fn is_limited(uri: &str) -> bool {
     !uri.is_empty() && !PSEUDO_RESOURCES.iter().any(|it| uri.starts_with(it))
+}
+
+/// Returns one form for the spellings that a tool may take for the same id: they differ in case, in
+/// spaces, in the zeros around a number, or in a final slash.
+fn folded(uri: &str) -> String {
+    let mut folded = String::with_capacity(uri.len());
+    for character in uri.chars().filter(|it| !it.is_whitespace()) {
+        match character {
+            '0' if !folded.ends_with(|it: char| it.is_ascii_digit()) => (),
+            ..LATER_SCRIPTS => folded.extend(character.to_uppercase().flat_map(char::to_lowercase)),
+            _ => folded.push(character),
+        }
+    }
+    folded.trim_end_matches(['.', '/']).to_owned()
 }

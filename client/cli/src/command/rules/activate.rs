@@ -164,6 +164,9 @@ pub(super) async fn run(
     };
 
     err!("{}", rule_changes_text(&changes));
+    if maps != active_maps && !Feature::MapsInForce.is_in(active.apply_version) {
+        errln!("note: below apply version 7, only relays with `activated_tool_maps` apply them");
+    }
     if changes.tool_maps.removed.is_empty() && !unmapped.is_empty() {
         errln!(
             "warning: these tools lose their map, their amount or their number of records: {}",

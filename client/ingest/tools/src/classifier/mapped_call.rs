@@ -102,7 +102,9 @@ impl MappedCall<'_> {
 
         let requested_records = match self.requested_records() {
             // Its outcome will count them, and a limit must stop it before that.
-            _ if map.keeps_lists && self.tool.requests_its_resources() => resources.len() as u64,
+            _ if map.has_whole_lists && self.tool.requests_its_resources() => {
+                resources.len() as u64
+            }
             Ok(count) => count,
             Err(path) => {
                 unreadable.push(UnreadableValue::at(path, &before));
@@ -407,7 +409,7 @@ impl MappedCall<'_> {
             None => self.requested_records().ok(),
         };
         // Below apply version 7, a payment's resources count as records too.
-        let is_payment = map.keeps_lists && self.tool.verb == v1::ActionVerb::Payment;
+        let is_payment = map.has_whole_lists && self.tool.verb == v1::ActionVerb::Payment;
         let records = match &self.tool.records {
             Some(path) if path.root != PathRoot::Arguments => self.count_records(path),
             _ if self.tool.gives(Quantity::Records) => requested(),

@@ -23,7 +23,7 @@ impl ToolMap {
         let mut bytes = 0;
         let fitting = resources.iter().take_while(|it| {
             bytes += it.encoded_len();
-            self.keeps_lists && bytes <= RESULT_BYTES_MAX
+            self.has_whole_lists && bytes <= RESULT_BYTES_MAX
         });
         self.cut_to(
             fitting.count().clamp(EVENT_LIST_MAX, packed::ACCESSES_MAX),
@@ -54,7 +54,7 @@ impl ToolMap {
                 .flat_map(|resource| &resource.tags)
                 .cloned()
                 .collect();
-            let system = if self.keeps_lists {
+            let system = if self.has_whole_lists {
                 cut::narrowest_system(resources.iter(), rest.iter())
             } else {
                 cut::SYSTEM.to_owned()

@@ -23,7 +23,12 @@ use crate::command::rules::pack::PACKS;
 const BACKUP_AGE_MAX_HOURS: u64 = 24;
 
 /// Facts whose values change at the upgrade that brings a feature, and how.
-const CHANGED_FACTS: [(Feature, &[&str], &str); 2] = [
+const CHANGED_FACTS: [(Feature, &[&str], &str); 3] = [
+    (
+        Feature::DailyLimits,
+        &["session_records"],
+        "may fire one call earlier, because records will count when they are requested",
+    ),
     (
         Feature::VolumeFacts,
         &["bytes_read", "session_bytes_read"],
