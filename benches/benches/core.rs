@@ -409,7 +409,9 @@ fn commit(world: &mut CoreFixture) {
         clock_unix_ns: 0,
         links_from: None,
     }));
-    world.store.commit(index.take_changes(Some(at)));
+    world
+        .store
+        .commit(index.take_changes(&world.store, Some(at)).unwrap());
 }
 
 fn lineage(criterion: &mut Criterion) {

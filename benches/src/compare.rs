@@ -17,6 +17,7 @@ use crate::{
     conditions, etcd, immudb,
     latency::{LatencySamples, Row},
     load::{BenchOptions, PACK, RunningCluster, Scenario},
+    opa,
     questions::{LedgerSize, grow},
     relay::RunningRelay,
     releases::newest_apply_version,
@@ -75,7 +76,7 @@ pub(crate) struct Comparison {
     /// Also measure the programs in this directory, under their newest apply version; repeatable
     #[arg(long, value_name = "DIR")]
     build: Vec<PathBuf>,
-    /// What to measure. Other systems take only the first three
+    /// What to measure. etcd and immudb take only the first three, and OPA the next two
     #[arg(long, value_delimiter = ',', default_value = "serial,single,batches")]
     loads: Vec<Load>,
     /// Also measure this etcd; repeatable
@@ -84,6 +85,9 @@ pub(crate) struct Comparison {
     /// Also measure this immudb, with one synchronous replica
     #[arg(long, value_name = "PROGRAM")]
     immudb: Option<PathBuf>,
+    /// Also measure this Open Policy Agent, in front of PostgreSQL with two standbys
+    #[arg(long, value_name = "PROGRAM")]
+    opa: Option<PathBuf>,
     /// Also measure this build on a ledger that has grown to so many entries, 50 in each session
     #[arg(long, value_parser = clap::value_parser!(u64).range(ENTRIES_PER_SESSION..))]
     entries: Option<u64>,
@@ -112,6 +116,7 @@ enum SystemUnderTest<'a> {
     Grown(Box<RunningCluster>),
     Etcd(&'a Path),
     Immudb(&'a Path),
+    Opa(&'a Path),
 }
 
 impl Comparison {
@@ -195,6 +200,11 @@ impl Comparison {
                 .iter()
                 .map(|it| (it.display().to_string(), SystemUnderTest::Immudb(it))),
         );
+        systems.extend(
+            self.opa
+                .iter()
+                .map(|it| ("OPA with PostgreSQL".to_owned(), SystemUnderTest::Opa(it))),
+        );
         if let Some(entries) = self.entries {
             let running = bench.cluster(3, Tls::Off).await?;
             let admin = running.client("admin")?;
@@ -244,6 +254,15 @@ impl SystemUnderTest<'_> {
             }
             Self::Etcd(program) => Ok(of_peer(etcd::measure(bench, program, &shapes).await?)),
             Self::Immudb(program) => Ok(of_peer(immudb::measure(bench, program, &shapes).await?)),
+            Self::Opa(program) => {
+                let mut turn = Vec::new();
+                for (load, callers) in [(Load::LoneCaller, 1), (Load::Relay, 64)] {
+                    if loads.contains(&load) {
+                        turn.push((load, opa::measure(bench, program, callers).await?));
+                    }
+                }
+                Ok(turn)
+            }
         }
     }
 }
@@ -260,6 +279,7 @@ async fn fresh(
         |tls| bench.cluster_of(build.clone(), 3, tls, move |plan| plan.begin_under(version));
     let through_relay = async |callers, delay| {
         let running = cluster(Tls::Mutual).await?;
+        running.activate(&running.client("admin")?, rules).await?;
         let relay = RunningRelay::start(&running, build, delay).await?;
         relay.load(bench, &running, callers, false).await
     };

@@ -1,4 +1,4 @@
-//! A three-node etcd on the same disk: one put per event, alone or in transactions, at its leader.
+//! etcd on the same disk: one put per event, alone or in transactions, at its leader.
 
 use std::{path::Path, process::Command};
 
@@ -49,7 +49,7 @@ pub(crate) async fn measure(
     program: &Path,
     shapes: &[(usize, usize)],
 ) -> Result<Vec<Row>> {
-    let (servers, leader) = start(bench, program).await?;
+    let (servers, leader) = start(bench, program, 3).await?;
 
     let mut rows = Vec::new();
     for &shape in shapes {
@@ -72,14 +72,15 @@ pub(crate) async fn write(leader: &GrpcClient, puts: Vec<KeyValuePair>) -> Resul
     leader.call(TRANSACTION, transaction(puts)).await
 }
 
-/// Starts three members, and returns them with a client of their leader.
+/// Starts the members, and returns them with a client of their leader.
 pub(crate) async fn start(
     bench: &BenchOptions,
     program: &Path,
+    count: usize,
 ) -> Result<(PeerCluster, GrpcClient)> {
     let mut servers = PeerCluster::new(bench)?;
-    let ports = servers.ports(6)?;
-    let (clients, peers) = ports.split_at(3);
+    let ports = servers.ports(2 * count)?;
+    let (clients, peers) = ports.split_at(count);
     let members: Vec<String> = peers
         .iter()
         .enumerate()

@@ -19,6 +19,7 @@ mod hooks;
 mod immudb;
 mod latency;
 mod load;
+mod opa;
 mod overload;
 mod peer;
 mod postgres;

@@ -38,7 +38,7 @@ const TOOL_MAP: &str = "[tool.search]\ntier = 'read'\ntargets = ['arguments.mail
 const RELAY: &str = "relay";
 /// Further callers, whose tokens are the first one's with `-0`, `-1` and so on.
 pub(crate) const TEAMS: u64 = 5;
-const SESSION_CALLS: u64 = 100;
+pub(crate) const SESSION_CALLS: u64 = 100;
 const RESULT_LINES: u64 = 16;
 
 /// The results of the relay benchmark.
@@ -65,6 +65,16 @@ impl RunningRelay {
         build: &Binaries,
         delay: Option<Duration>,
     ) -> Result<Self> {
+        Self::start_with(running, build, delay, "").await
+    }
+
+    /// Like [`Self::start`], with further tables in its configuration.
+    pub(crate) async fn start_with(
+        running: &RunningCluster,
+        build: &Binaries,
+        delay: Option<Duration>,
+        tables: &str,
+    ) -> Result<Self> {
         let settings = RelaySettings {
             name: RELAY,
             lines: SETTINGS,
@@ -85,7 +95,7 @@ impl RunningRelay {
                  agents = ['agent']\nsubjects = ['you']\n"
             );
         }
-        std::fs::write(&relay.config, config)?;
+        std::fs::write(&relay.config, config + tables)?;
 
         let leader = running.ask_leader_first(RELAY).await?;
         let client = running.client(RELAY)?;
@@ -220,7 +230,7 @@ pub(crate) async fn measure(bench: &BenchOptions) -> Result<RelayResults> {
     })
 }
 
-async fn together(
+pub(crate) async fn together(
     asking: impl Iterator<Item = impl Future<Output = Result<LatencySamples>>>,
 ) -> Result<LatencySamples> {
     let mut total = LatencySamples::new();
@@ -231,7 +241,11 @@ async fn together(
 }
 
 /// Counts an answer if it came within what is measured; `None` once that is over.
-fn counted(tally: &mut LatencySamples, started: Instant, span: MeasurementWindow) -> Option<()> {
+pub(crate) fn counted(
+    tally: &mut LatencySamples,
+    started: Instant,
+    span: MeasurementWindow,
+) -> Option<()> {
     let now = Instant::now();
     if now >= span.from && now < span.to {
         tally.add(now - started, 1);
@@ -329,9 +343,7 @@ async fn ask_relay(
     for number in 0_u64.. {
         let id = format!("{caller}-{number}");
         let session = format!("relayed-{caller}-{}", number / SESSION_CALLS);
-        let arguments =
-            json!({ "mailbox": "orders@acme.example", "query": format!("order {number}") });
-        let mut question = json!({ "id": id, "session": session, "tool": "search", "arguments": arguments, "timeout_ms": 30_000 });
+        let mut question = json!({ "id": id, "session": session, "tool": "search", "arguments": arguments(number), "timeout_ms": 30_000 });
         if let Some(members) = question
             .as_object_mut()
             .filter(|_| number % SESSION_CALLS == 0)
@@ -352,16 +364,25 @@ async fn ask_relay(
             break;
         }
 
-        let line = |line| {
-            format!("Order {number}-{line}: a kettle, to be sent to the warehouse in Leeds.\n")
-        };
-        let result: String = (0..RESULT_LINES).map(line).collect();
         let path = format!("/v1/ask/{id}/outcome{}", if waits { "?wait=1" } else { "" });
         connection
-            .post(&path, &json!({ "status": "succeeded", "result": result }))
+            .post(
+                &path,
+                &json!({ "status": "succeeded", "result": result(number) }),
+            )
             .await?;
     }
     Ok(tally)
+}
+
+pub(crate) fn arguments(number: u64) -> Value {
+    json!({ "mailbox": "orders@acme.example", "query": format!("order {number}") })
+}
+
+pub(crate) fn result(number: u64) -> String {
+    let line =
+        |line| format!("Order {number}-{line}: a kettle, to be sent to the warehouse in Leeds.\n");
+    (0..RESULT_LINES).map(line).collect()
 }
 
 /// An HTTP connection to a relay, which closes on drop.
@@ -387,8 +408,13 @@ impl RelayConnection {
     }
 
     pub(crate) async fn post_bytes(&mut self, path: &str, body: Bytes) -> Result<Value> {
+        serde_json::from_slice(&self.exchange(path, body).await?).context("no JSON")
+    }
+
+    pub(crate) async fn exchange(&mut self, path: &str, body: Bytes) -> Result<Bytes> {
         let request = Request::post(path)
             .header(header::HOST, "localhost")
+            .header(header::CONTENT_TYPE, "application/json")
             .header(header::AUTHORIZATION, &self.authorization);
         let answer = self
             .sender
@@ -401,7 +427,7 @@ impl RelayConnection {
             "{status}: {}",
             String::from_utf8_lossy(&said)
         );
-        serde_json::from_slice(&said).context("no JSON")
+        Ok(said)
     }
 }
 

@@ -1,6 +1,8 @@
 //! Times the commands and the ways in at several sizes, to find what grows with the wrong thing.
 
+mod mcp_http;
 mod relay;
+mod retention;
 
 use std::{
     fmt::Write as _,
@@ -70,6 +72,8 @@ enum SweepPart {
     Commands,
     Rules,
     Relay,
+    McpHttp,
+    Retention,
 }
 
 impl Sweep {
@@ -83,6 +87,8 @@ impl Sweep {
                 SweepPart::Commands => self.commands(&bench).await?,
                 SweepPart::Rules => rules(&bench).await?,
                 SweepPart::Relay => relay::measure(&bench).await?,
+                SweepPart::McpHttp => mcp_http::measure(&bench).await?,
+                SweepPart::Retention => retention::measure(&bench).await?,
             }
         }
         Ok(())

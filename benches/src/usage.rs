@@ -32,12 +32,18 @@ impl MeasurementWindow {
     }
 }
 
-/// Returns the processor time that the processes have used so far, in the kernel too.
+/// Returns the processor time that the processes and their children have used so far, in the kernel
+/// too.
 pub(crate) fn total_processor_time(processes: &[u32]) -> Result<Duration> {
-    processes
-        .iter()
-        .map(|process| processor_time(*process, "stat"))
-        .sum()
+    let with_children = |process: &u32| {
+        let children = read(*process, &format!("task/{process}/children"))?;
+        // The time of a child that has ended goes to its parent.
+        let children = children
+            .split_whitespace()
+            .filter_map(|id| processor_time(id.parse().ok()?, "stat").ok());
+        Ok(children.sum::<Duration>() + processor_time(*process, "stat")?)
+    };
+    processes.iter().map(with_children).sum()
 }
 
 /// Returns the processor time of the process's thread with this name.
@@ -64,11 +70,14 @@ fn processor_time(process: u32, file: &str) -> Result<Duration> {
     // A child keeps its entry until its parent waits for it.
     ensure!(fields.first() != Some(&"Z"), "process {process} has ended");
 
-    // utime and stime, which Linux gives in hundredths of a second.
-    let Some([user, kernel]) = fields.get(11..13) else {
+    // Its own and its ended children's, which Linux gives in hundredths of a second.
+    let Some(times) = fields.get(11..15) else {
         bail!("/proc/{process}/{file} has no processor times");
     };
-    let ticks = user.parse::<u64>()? + kernel.parse::<u64>()?;
+    let ticks = times
+        .iter()
+        .map(|it| it.parse::<u64>())
+        .sum::<Result<u64, _>>()?;
     Ok(Duration::from_millis(ticks * 10))
 }
 

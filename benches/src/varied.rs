@@ -12,8 +12,11 @@ use clap::Args;
 use proofline_apply_bench::BATCH_EVENTS;
 use proofline_cluster::Binaries;
 
-use self::system::{GrowingLedger, PeerKind, PeerStore, Usage};
-use crate::{conditions, latency::LatencySamples, load::BenchOptions, report, routine};
+use self::system::{GrowingLedger, GrowingTable, PeerKind, PeerStore, Usage};
+use crate::{
+    conditions, latency::LatencySamples, load::BenchOptions, postgres::event_table::Integrity,
+    report, routine,
+};
 
 const STRETCHES: u64 = 10;
 const LISTING_ROUNDS: usize = 5;
@@ -29,8 +32,8 @@ pub(crate) struct VariedLoad {
     /// Number of entries
     #[arg(long, default_value_t = 3_000_000, value_parser = clap::value_parser!(u64).range(1_000..))]
     entries: u64,
-    /// Number of nodes in each cluster of Proofline
-    #[arg(long, default_value_t = 3, conflicts_with = "routine")]
+    /// Number of servers of Proofline, etcd and PostgreSQL. With 1, none has a replica
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..), conflicts_with = "routine")]
     nodes: u64,
     /// Also measure the programs in this directory, under their newest apply version; repeatable
     #[arg(long, value_name = "DIR")]
@@ -39,9 +42,12 @@ pub(crate) struct VariedLoad {
     /// last stretch
     #[arg(long, value_name = "DIR")]
     written_by: Option<PathBuf>,
-    /// Also write the events to three members of this etcd, each under its session and id
+    /// Also write the events to this etcd, each under its session and id
     #[arg(long, value_name = "PROGRAM")]
     etcd: Option<PathBuf>,
+    /// Also write them to an indexed table of PostgreSQL, of whose standbys one must sync each commit
+    #[arg(long, value_delimiter = ',', value_name = "KINDS")]
+    postgres: Vec<Integrity>,
     /// Also write them to this immudb, with one synchronous replica
     #[arg(long, value_name = "PROGRAM")]
     immudb: Option<PathBuf>,
@@ -78,11 +84,16 @@ impl VariedLoad {
             (PeerKind::Immudb, &self.immudb),
         ] {
             if let Some(program) = program {
-                peers.push(PeerStore::start(&bench, kind, program).await?);
+                peers.push(PeerStore::start(&bench, kind, program, self.nodes).await?);
             }
         }
 
-        self.grow(&mut ledgers, peers).await?;
+        let mut tables = Vec::new();
+        for integrity in &self.postgres {
+            tables.push(GrowingTable::start(&bench, *integrity, self.nodes).await?);
+        }
+
+        self.grow(&mut ledgers, peers, tables).await?;
         list_sessions(&ledgers).await?;
         for ledger in &ledgers {
             ledger.print_peaks()?;
@@ -95,7 +106,12 @@ impl VariedLoad {
         }
     }
 
-    async fn grow(&self, ledgers: &mut [GrowingLedger], mut peers: Vec<PeerStore>) -> Result<()> {
+    async fn grow(
+        &self,
+        ledgers: &mut [GrowingLedger],
+        mut peers: Vec<PeerStore>,
+        mut tables: Vec<GrowingTable>,
+    ) -> Result<()> {
         let batches = self.entries.div_ceil(STRETCHES * BATCH_EVENTS);
         for stretch in 1..=STRETCHES {
             if stretch == STRETCHES
@@ -114,14 +130,25 @@ impl VariedLoad {
             for peer in &mut peers {
                 peer.write(numbers.clone()).await?;
             }
+            for table in &mut tables {
+                table.write(numbers.clone()).await?;
+            }
         }
 
-        Usage::print_heading("since the servers started");
+        Usage::print_heading(&match self.nodes {
+            1 => "in all, one server, no replicas".to_owned(),
+            servers => format!("in all, {servers} servers each"),
+        });
         let meters = ledgers
             .iter()
             .map(|it| &it.meter)
-            .chain(peers.iter().map(|it| &it.meter));
+            .chain(peers.iter().map(|it| &it.meter))
+            .chain(tables.iter().map(|it| &it.meter));
         meters.for_each(|meter| meter.print_total());
+
+        for table in tables {
+            table.print_size().await?;
+        }
         Ok(())
     }
 }

@@ -142,7 +142,7 @@ impl Ledger {
         group: &PreparedGroup,
         memory: &mut RowCache,
     ) -> Result<Vec<Outcome>, StoreFault> {
-        let mut writes = WriteSet::for_apply(store, memory, self.log.next());
+        let mut writes = WriteSet::for_apply(store, memory, self.log.next())?;
         let mut outcomes = Vec::with_capacity(group.items.len());
         self.sessions.trim();
 

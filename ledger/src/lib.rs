@@ -59,8 +59,8 @@ pub use reads::batch_proof::BatchTree;
 pub use reads::batch_proof::SignedBatch;
 pub use reads::completeness::received as received_index;
 pub use reads::completeness::{
-    CommitmentAt, KeyIndex, Lineage, LineageBasis, LineageFault, QueryCoverage, TenantRecord,
-    attestations, confirmed_commitment, count_keys, first_at, indexed_commitment,
+    CommitmentAt, IndexSnapshot, KeyIndex, Lineage, LineageBasis, LineageFault, QueryCoverage,
+    TenantRecord, attestations, confirmed_commitment, count_keys, first_at, indexed_commitment,
     newest_commitment, next_commitment, reach,
 };
 pub use reads::listing::ContainmentEntry;
@@ -77,6 +77,7 @@ pub use rules::{
 pub use state::Ledger;
 pub use state::approval_scope::{approval_scope, can_be_chosen as can_have_scope};
 pub use storage::lists::ListFilter;
+pub use storage::row_buffer::RowBuffer;
 pub use storage::row_map::RowMap;
 pub use storage::store::{
     Change, ChangeRef, Changes, Direction, KeyRange, Lookups, MapStore, Row, Store, StoreFault,

@@ -8,6 +8,7 @@ pub(crate) mod lists;
 pub(crate) mod person_sessions;
 pub(crate) mod prefixes;
 pub(crate) mod row;
+pub(crate) mod row_buffer;
 pub(crate) mod row_map;
 pub(crate) mod scan;
 pub(crate) mod session_scope;

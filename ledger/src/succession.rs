@@ -302,10 +302,10 @@ pub fn close_log(
     let mut keys = KeyIndex::open(store)?;
     while keys.size() < size {
         keys.advance(store, size)?;
-        store.write(keys.take_changes(None))?;
+        store.write(keys.take_changes(store, None)?)?;
     }
 
-    let mut changes = keys.take_changes(Some(index));
+    let mut changes = keys.take_changes(store, Some(index))?;
     // The loss ends a set of nodes, too. Readers who trust only that set need its last checkpoint.
     if let Some(cosigned) =
         listing::checkpoint(store)?.filter(|before| lost && *before != checkpoint)

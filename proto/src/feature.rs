@@ -211,6 +211,8 @@ features! {
         MapsInForce,
         /// A containment that names a closed incident is linked to none.
         ClosedIncidents,
+        /// A decision states the position of its call, and outcomes are listed by that.
+        OutcomesByPosition,
         /// A collector's registration can have the leader check its events for secrets and
         /// addresses.
         PrivacyCheck,

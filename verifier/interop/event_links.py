@@ -9,6 +9,7 @@ Key = tuple[int, str, str]
 
 IDENTITY_LINKS = {AGENT: "agent", PRINCIPAL: "principal", CREDENTIAL: "credential"}
 OUTCOME_BLOCK = 256
+POSITION_BLOCK = 64
 TARGET_OBSERVED = 3
 RESOURCE_WRITE, RESOURCE_DELETE = 3, 4
 WRITING_TIERS = (2, 3, 4)
@@ -105,7 +106,7 @@ def link_keys(entry: Entry) -> set[Key]:
 
     keys = {link_key(name, key) for name, key in named if key[2]}
     if relations["call_index"]:
-        keys.add(outcomes_key(event.session, relations["call_index"]))
+        keys.add(outcomes_key(event.session, relations["call_index"], relations["call_position"]))
     if relations["writer_index"]:
         keys.add(readers_key(entry.event["tenant_id"], relations["writer_index"]))
     return keys
@@ -115,7 +116,9 @@ def link_key(name: str, subject: Key) -> Key:
     return LINK, subject[1], f"{name} {subject[2]}"
 
 
-def outcomes_key(session: Key, first_report: int) -> Key:
+def outcomes_key(session: Key, first_report: int, position: int | None) -> Key:
+    if position is not None:
+        return link_key(f"ends {position // POSITION_BLOCK}", session)
     return link_key(f"outcomes {first_report // OUTCOME_BLOCK}", session)
 
 

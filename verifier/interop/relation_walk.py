@@ -267,7 +267,8 @@ class Walk:
                 self.gaps.add(f"the call in entry {earliest} has no session")
             calls = {intent.first_report for intent in intents}
             window = range(min(max(earliest - earliest % LOG_STRIDE, self.window.start), *calls), self.horizon)
-            events = self.outcome_candidates(session, calls, window)
+            keys = {outcomes_key(session, intent.first_report, intent.relations["call_position"]) for intent in intents}
+            events = self.outcome_candidates(session, keys, window)
 
             reports = (event for event in intents + events if event.kind == "action_intent")
             by_id = {report.event["event_id"]: report.first_report for report in reports if report.first_report in calls}
@@ -280,11 +281,11 @@ class Walk:
             if open_calls:
                 self.note_losses(range(min(open_calls), self.horizon))
 
-    def outcome_candidates(self, session: Key, calls: set[int], window: range) -> list[EventLinks]:
+    def outcome_candidates(self, session: Key, keys: set[Key], window: range) -> list[EventLinks]:
         found = self.lists.indexes(session, window)
         for gap in self.lists.gaps(session, window):
             linked = overlap(gap, self.lists.linked)
-            for key in {outcomes_key(session, call) for call in calls}:
+            for key in keys:
                 found += self.read_surviving(session, key, linked)
             if session[2]:
                 unmatched = self.read_surviving(session, link_key("unmatched", session), linked)

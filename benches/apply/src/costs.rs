@@ -13,7 +13,7 @@ pub(crate) enum Stage {
     Prepare,
     /// The serial thread's work.
     Apply,
-    /// Inserting applied rows into memtables.
+    /// Buffering applied rows, and inserting them into memtables.
     Write,
     Index,
 }
@@ -37,14 +37,14 @@ impl Costs {
         work: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
         let began = time(ClockId::ThreadCPUTime)?;
-        let (lookups, rows) = (state.lookups.get(), state.rows_written.get());
+        let (lookups, rows) = (state.rows.lookups.get(), state.rows.rows_written.get());
 
         let result = work()?;
 
         let cost = self.0.entry(stage).or_default();
         cost.time += time(ClockId::ThreadCPUTime)? - began;
-        cost.lookups += state.lookups.get() - lookups;
-        cost.rows += state.rows_written.get() - rows;
+        cost.lookups += state.rows.lookups.get() - lookups;
+        cost.rows += state.rows.rows_written.get() - rows;
         Ok(result)
     }
 

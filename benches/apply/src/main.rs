@@ -51,7 +51,7 @@ fn main() -> Result<()> {
     replica.finish()?;
 
     replica.costs.print(commitments * COMMITMENT_EVENTS)?;
-    let stored = replica.state.stored_bytes()? / replica.ledger.tree_size().0;
+    let stored = replica.state.rows.stored_bytes()? / replica.ledger.tree_size().0;
     println!("bytes stored  {stored} for each entry");
     for (name, root) in ["log root", "state digest", "map root"]
         .iter()

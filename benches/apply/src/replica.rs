@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// As on a busy node: batches in a Raft entry, events between two state commitments, and entries
-/// between two drains of the index's buffer.
+/// between two writes of the index.
 const GROUP_BATCHES: u64 = 4;
 pub(crate) const COMMITMENT_EVENTS: u64 = 4_000;
 const UNDRAINED_MAX: u64 = 200_000;
@@ -75,9 +75,9 @@ impl Replica {
             while self.index.size() < size {
                 self.index.advance_with(&self.state, &self.keys, size)?;
             }
-            self.state
-                .buffer_index(&self.index.take_changes(Some(EntryIndex(size.0))));
-            Ok(())
+            let (completed, snapshot) = self.index.snapshot(Some(EntryIndex(size.0)));
+            self.state.rows.add(completed.iter())?;
+            self.state.publish_index(snapshot)
         })?;
         if size.0 - self.drained.0 >= UNDRAINED_MAX {
             self.drain_index()?;
@@ -91,7 +91,13 @@ impl Replica {
         })])
     }
 
-    pub(crate) fn drain_index(&mut self) -> Result<()> {
+    pub(crate) fn drain(&mut self) -> Result<()> {
+        self.costs
+            .charge(Stage::Write, &self.state, || self.state.rows.drain())?;
+        self.drain_index()
+    }
+
+    fn drain_index(&mut self) -> Result<()> {
         self.drained = self.index.size();
         self.costs
             .charge(Stage::Index, &self.state, || self.state.drain_index())
@@ -99,8 +105,8 @@ impl Replica {
 
     /// Completes the work that the events have left for later.
     pub(crate) fn finish(&mut self) -> Result<()> {
-        self.drain_index()?;
-        self.state.settle()
+        self.drain()?;
+        self.state.rows.settle()
     }
 
     /// Returns the log's root, the state digest and the map's root. No tuning may change them.
@@ -142,7 +148,7 @@ impl Replica {
             ledger.take_facts();
             Ok(outcomes)
         })?;
-        costs.charge(Stage::Write, state, || state.write(ledger.written()))?;
+        costs.charge(Stage::Write, state, || state.rows.add(ledger.written()))?;
 
         outcomes.into_iter().try_for_each(check)
     }

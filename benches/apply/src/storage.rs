@@ -8,23 +8,27 @@ mod sst;
 
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeMap,
     path::Path,
 };
 
 use anyhow::Result;
 use proofline_ledger::{
-    ChangeRef, Changes, Direction, KeyRange, Row, RowMap, Store, StoreFault, Table,
+    ChangeRef, Direction, IndexSnapshot, KeyRange, Row, RowBuffer, Store, StoreFault, Table,
 };
 use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, DB, IteratorMode, ReadOptions,
     WaitForCompactOptions, WriteBatch,
 };
 
+/// The database with its buffer, and the published index over them, as a node has them.
 pub(crate) struct State {
+    pub(crate) rows: Rows,
+    index: RefCell<Option<IndexSnapshot>>,
+}
+
+pub(crate) struct Rows {
     db: DB,
-    /// Rows of the key index, which a node buffers too.
-    index_buffer: RefCell<BTreeMap<Table, RowMap>>,
+    buffer: RefCell<RowBuffer>,
     /// A scan counts once, and once more for each row.
     pub(crate) lookups: Cell<u64>,
     pub(crate) rows_written: Cell<u64>,
@@ -37,15 +41,70 @@ impl State {
             ColumnFamilyDescriptor::new(table.name(), options::table_options(&cache, table))
         });
 
-        Ok(Self {
+        let rows = Rows {
             db: DB::open_cf_descriptors(&options::database_options(), path, families)?,
-            index_buffer: RefCell::default(),
+            buffer: RefCell::default(),
             lookups: Cell::default(),
             rows_written: Cell::default(),
+        };
+        Ok(Self {
+            rows,
+            index: RefCell::default(),
         })
     }
 
-    pub(crate) fn write<'a>(&self, rows: impl Iterator<Item = ChangeRef<'a>>) -> Result<()> {
+    pub(crate) fn publish_index(&self, snapshot: IndexSnapshot) -> Result<()> {
+        if !snapshot.fits(&self.rows)? {
+            self.drain_index()?;
+        }
+        self.index.replace(Some(snapshot));
+        Ok(())
+    }
+
+    pub(crate) fn drain_index(&self) -> Result<()> {
+        match &*self.index.borrow() {
+            Some(snapshot) => self.rows.write(snapshot.changes(&self.rows)?.iter()),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Store for State {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
+        match &*self.index.borrow() {
+            Some(snapshot) => snapshot.get(&self.rows, table, key),
+            None => self.rows.get(table, key),
+        }
+    }
+
+    fn scan(
+        &self,
+        table: Table,
+        range: KeyRange<'_>,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<Row>, StoreFault> {
+        self.rows.scan(table, range, direction, limit)
+    }
+}
+
+impl Rows {
+    pub(crate) fn add<'a>(&self, rows: impl Iterator<Item = ChangeRef<'a>>) -> Result<()> {
+        self.buffer.borrow_mut().add(rows);
+        if self.buffer.borrow().bytes() >= RowBuffer::BYTES_MAX {
+            self.drain()?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn drain(&self) -> Result<()> {
+        let mut buffer = self.buffer.borrow_mut();
+        self.write(buffer.sorted())?;
+        buffer.clear();
+        Ok(())
+    }
+
+    fn write<'a>(&self, rows: impl Iterator<Item = ChangeRef<'a>>) -> Result<()> {
         let mut batch = WriteBatch::default();
         let mut current = (Table::Head, self.family(Table::Head)?);
         for (table, key, value) in rows {
@@ -60,22 +119,6 @@ impl State {
 
         self.rows_written.update(|count| count + batch.len() as u64);
         Ok(self.db.write_without_wal(batch)?)
-    }
-
-    pub(crate) fn buffer_index(&self, changes: &Changes) {
-        let mut buffer = self.index_buffer.borrow_mut();
-        for (table, key, value) in changes.iter() {
-            buffer.entry(table).or_default().insert(key, value);
-        }
-    }
-
-    pub(crate) fn drain_index(&self) -> Result<()> {
-        for (table, rows) in self.index_buffer.take() {
-            let mut rows: Vec<_> = rows.iter().collect();
-            rows.sort_unstable();
-            self.write(rows.into_iter().map(|(key, value)| (table, key, value)))?;
-        }
-        Ok(())
     }
 
     /// Flushes, and waits for the compactions that are due.
@@ -97,14 +140,9 @@ impl State {
     }
 }
 
-impl Store for State {
+impl Store for Rows {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
-        if let Some(value) = self
-            .index_buffer
-            .borrow()
-            .get(&table)
-            .and_then(|rows| rows.get(key))
-        {
+        if let Some(value) = self.buffer.borrow().table(table).get(key) {
             return Ok(value.map(<[u8]>::to_vec));
         }
 
@@ -121,8 +159,16 @@ impl Store for State {
         direction: Direction,
         limit: usize,
     ) -> Result<Vec<Row>, StoreFault> {
-        if self.index_buffer.borrow().contains_key(&table) {
-            return Err(unreadable(table, "drain the index before a scan"));
+        // A node would merge them. Only a filter that is being built scans here.
+        if self
+            .buffer
+            .borrow()
+            .table(table)
+            .range(range)
+            .next()
+            .is_some()
+        {
+            self.drain().map_err(|error| unreadable(table, error))?;
         }
 
         let mut bounds = ReadOptions::default();

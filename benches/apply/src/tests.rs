@@ -12,7 +12,7 @@ fn run(before_each_group: fn(&mut Replica)) -> ([proofline_ledger::Hash; 3], [(u
         before_each_group(&mut replica);
         replica.append(400).unwrap();
         replica.commit().unwrap();
-        replica.drain_index().unwrap();
+        replica.drain().unwrap();
     }
 
     let costs = [Stage::Apply, Stage::Write, Stage::Index].map(|stage| replica.costs.0[&stage]);

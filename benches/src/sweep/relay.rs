@@ -182,7 +182,7 @@ async fn proxy_result(
     Ok(())
 }
 
-fn rows_of(count: u64) -> Value {
+pub(super) fn rows_of(count: u64) -> Value {
     let row = |number| {
         json!({
             "id": number,

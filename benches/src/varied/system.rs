@@ -22,6 +22,7 @@ use crate::{
     immudb,
     load::{BenchOptions, PACK, RunningCluster},
     peer::{GrpcClient, KeyValuePair, PeerCluster},
+    postgres::event_table::{EventTable, Integrity},
     releases::newest_apply_version,
     storage_costs::{self, StorageCosts},
     upkeep::CommandRunner,
@@ -103,7 +104,7 @@ impl Meter {
         while Instant::now() < until {
             tokio::time::sleep(QUIET).await;
             let before = std::mem::replace(&mut processor_time, total_processor_time(processes)?);
-            if processor_time - before < QUIET / 5 {
+            if processor_time.saturating_sub(before) < QUIET / 5 {
                 break;
             }
         }
@@ -254,9 +255,10 @@ impl PeerStore {
         bench: &BenchOptions,
         kind: PeerKind,
         program: &Path,
+        servers: u64,
     ) -> Result<Self> {
         let (servers, client) = match kind {
-            PeerKind::Etcd => etcd::start(bench, program).await?,
+            PeerKind::Etcd => etcd::start(bench, program, usize::try_from(servers)?).await?,
             PeerKind::Immudb => immudb::start(bench, program).await?,
         };
         Ok(Self {
@@ -295,6 +297,51 @@ impl PeerStore {
             .read(&batches, began.elapsed(), &self.servers.processes())
             .await?;
         self.meter.record(usage);
+        Ok(())
+    }
+}
+
+pub(super) struct GrowingTable {
+    pub(super) meter: Meter,
+    table: EventTable,
+}
+
+impl GrowingTable {
+    pub(super) async fn start(
+        bench: &BenchOptions,
+        integrity: Integrity,
+        servers: u64,
+    ) -> Result<Self> {
+        Ok(Self {
+            meter: Meter::new(match integrity {
+                Integrity::Plain => "PostgreSQL",
+                Integrity::Chained => "PostgreSQL with a hash chain",
+            }),
+            table: EventTable::start(bench, servers, integrity).await?,
+        })
+    }
+
+    pub(super) async fn write(&mut self, batches: Range<u64>) -> Result<()> {
+        let began = Instant::now();
+        self.table.write(batches.clone()).await?;
+        let elapsed = began.elapsed();
+
+        let servers = &self.table.servers;
+        servers.catch_up().await?;
+        let usage = self
+            .meter
+            .read(&batches, elapsed, &servers.processes())
+            .await?;
+        self.meter.record(usage);
+        Ok(())
+    }
+
+    pub(super) async fn print_size(&self) -> Result<()> {
+        let bytes = self.table.bytes_per_event().await?;
+        println!(
+            "{}: {bytes} bytes for an event, in one copy",
+            self.meter.name
+        );
         Ok(())
     }
 }

@@ -101,6 +101,8 @@ static MANY_FACTS: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&FA
 static STATES: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&STATE));
 static KEY_ENTRIES: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&KEY_ENTRY));
 static MANY_KEYS: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&MAP_KEY));
+static MAP_LEAVES: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&MAP_LEAF));
+static MAP_NODES: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&MAP_NODE));
 static LEAF: LazyLock<ContextKey> =
     LazyLock::new(|| hash_derive_key_context("proofline/v1 tree leaf"));
 static NODE: LazyLock<ContextKey> =
@@ -308,9 +310,19 @@ pub(crate) fn key_entry(index: u64) -> Hash {
     KEY_ENTRIES.one(&index.to_be_bytes())
 }
 
-/// Hashes a key's leaf in the map.
-pub(crate) fn map_leaf(key: &Hash, count: u64, root: &Hash) -> Hash {
-    keyed(&MAP_LEAF, &[&key.0, &count.to_be_bytes(), &root.0])
+/// Hashes a key's leaf in the map: the key, its count and its root.
+pub(crate) fn map_leaf(encoded: &[u8]) -> Hash {
+    keyed(&MAP_LEAF, &[encoded])
+}
+
+/// Like [`map_leaf`], side by side.
+pub(crate) fn map_leaves(encoded: &[impl AsRef<[u8]>]) -> Vec<Hash> {
+    MAP_LEAVES.texts(encoded)
+}
+
+/// Like [`map_node`], side by side.
+pub(crate) fn map_nodes(children: &[[Hash; 2]]) -> Vec<Hash> {
+    MAP_NODES.blocks(children)
 }
 
 /// Hashes two subtrees of the map.

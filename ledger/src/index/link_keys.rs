@@ -12,7 +12,9 @@ use crate::storage::sets::Set;
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 
-/// The outcomes of a session's calls share a key for each run of this many entries.
+/// The outcomes of a session's calls share a key for each run of this many positions in it.
+const POSITION_BLOCK: u64 = 64;
+/// For calls without a stated position, the run is of the log's entries.
 const OUTCOME_BLOCK: u64 = 256;
 const LINKS_FROM: [u8; 1] = [Set::LinksFrom as u8];
 
@@ -24,22 +26,6 @@ pub(crate) fn record_upgrade(writes: &mut WriteSet<'_>, index: EntryIndex) {
 /// Returns that entry; 0 if the ledger began with them.
 pub(crate) fn links_from(writes: &WriteSet<'_>) -> Result<u64, StoreFault> {
     Ok(writes.read(Table::Members, &LINKS_FROM)?.unwrap_or(0))
-}
-
-/// For the encoded key of some calls' outcomes, returns an entry that precedes all of them.
-pub(super) fn outcomes_from(encoded: &[u8]) -> Option<u64> {
-    let (dimension, rest) = encoded.split_first()?;
-    let (tenant_bytes, rest) = rest.split_first_chunk()?;
-    let value = rest.get(usize::from(u16::from_be_bytes(*tenant_bytes)) + 2..)?;
-    let id = value.strip_prefix(b"outcomes ")?;
-
-    let block = std::str::from_utf8(id.split(|it| *it == b' ').next()?).ok()?;
-    let is_link = i32::from(*dimension) == i32::from(v1::Dimension::Link);
-    block
-        .parse::<u64>()
-        .ok()
-        .filter(|_| is_link)?
-        .checked_mul(OUTCOME_BLOCK)
 }
 
 /// Calls `each` with the name and the id of each link key of an event. Keys may repeat.
@@ -74,10 +60,11 @@ pub(super) fn for_each_event_key(
     }
 
     let is_outcome = matches!(event.body, Some(Body::ActionOutcome(_)));
-    match relations.call_index {
-        0 if is_outcome => link("unmatched", own),
-        0 => (),
-        call => link("outcomes", &format!("{} {own}", call / OUTCOME_BLOCK)),
+    match (relations.call_index, relations.call_position) {
+        (0, _) if is_outcome => link("unmatched", own),
+        (0, _) => (),
+        (_, Some(position)) => link("ends", &format!("{} {own}", position / POSITION_BLOCK)),
+        (call, None) => link("outcomes", &format!("{} {own}", call / OUTCOME_BLOCK)),
     }
 
     match &event.body {

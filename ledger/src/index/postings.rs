@@ -17,7 +17,6 @@ use crate::entry::{self, damaged};
 use crate::ids::{EntryIndex, TreeSize};
 use crate::index::entry_keys::{ParsedEntry, Value, carried_by, carried_by_event};
 use crate::index::entry_kinds::{kind_of_other, kinds_from, kinds_of_event, write_activity};
-use crate::index::link_keys;
 use crate::storage::store::{Store, StoreFault};
 
 /// Maximum entries per indexing step.
@@ -269,8 +268,6 @@ pub(crate) struct PostingList {
     pub(crate) key: Hash,
     /// Ascending.
     pub(crate) indexes: Vec<u64>,
-    /// For the key of some calls' outcomes: no entry before this one carries it.
-    pub(crate) outcomes_from: Option<u64>,
 }
 
 /// Collects the postings of the entries starting at `from`. Also returns where it stopped: at `to`,
@@ -307,12 +304,8 @@ pub(crate) fn collect_postings(
     }
 
     let (keys, lists): (Vec<_>, Vec<_>) = lists.into_iter().unzip();
-    let hashed = map_keys(&keys).into_iter().zip(&keys).zip(lists);
-    let lists = hashed.map(|((key, encoded), indexes)| PostingList {
-        key,
-        indexes,
-        outcomes_from: link_keys::outcomes_from(encoded),
-    });
+    let lists = map_keys(&keys).into_iter().zip(lists);
+    let lists = lists.map(|(key, indexes)| PostingList { key, indexes });
     Ok((lists.collect(), next))
 }
 

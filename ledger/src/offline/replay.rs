@@ -24,6 +24,7 @@ use crate::prepare::{
     PreparedAccess, PreparedBatch, PreparedCommand, PreparedCommitment, PreparedDelivery,
     PreparedEvent, PreparedGroup, PreparedItem, PreparedOpenLane, events_root,
 };
+use crate::reads::completeness::KeyIndex;
 use crate::reads::listing;
 use crate::state::Ledger;
 use crate::storage::key;
@@ -108,6 +109,7 @@ pub struct Replay<S = MapStore> {
     pushed: u64,
     /// The keys of the entries that the key index does not have yet.
     keys: RecentKeys,
+    key_index: Option<KeyIndex>,
     deferred: Option<Vec<MapCheck>>,
     /// False while the store has only the starting state of the next log.
     has_key_index: bool,
@@ -148,6 +150,7 @@ impl<S: WritableStore> Replay<S> {
             states: StateDigests::default(),
             signatures: None,
             pushed: 0,
+            key_index: None,
             deferred: None,
             has_key_index: true,
         })
@@ -342,7 +345,7 @@ impl<S: WritableStore> Replay<S> {
                         checks.push(map);
                         Ok(())
                     }
-                    None => map.run(&mut self.store, &self.keys),
+                    None => map.run(&mut self.store, &self.keys, &mut self.key_index),
                 };
             }
             // The previous submission already produced this entry.

@@ -15,16 +15,16 @@ mod lineage;
 mod list;
 mod map;
 mod page;
-mod pending;
 mod reach;
 pub mod received;
 mod tenant_record;
+mod trie;
 
 pub use self::{
     attestations::attestations,
     commitment::{CommitmentAt, newest_commitment, next_commitment},
     counts::count_keys,
-    index::{KeyIndex, confirmed_commitment, indexed_commitment},
+    index::{IndexSnapshot, KeyIndex, confirmed_commitment, indexed_commitment},
     lineage::{Lineage, LineageBasis, LineageFault},
     reach::{QueryCoverage, first_at, reach},
     tenant_record::TenantRecord,

@@ -42,6 +42,10 @@ impl StoredIntent {
         })
     }
 
+    pub(crate) fn call_position(&self) -> Option<u64> {
+        self.decision.relations.as_ref()?.call_position
+    }
+
     pub(crate) fn is_blocked(&self) -> bool {
         let is_allowed = matches!(
             self.decision.verdict(),

@@ -110,12 +110,16 @@ pub(crate) fn ordered_scope(began: EntryIndex, depth: u8) -> Vec<u8> {
 /// Returns the entry at which a row's session began, if its key says so. No earlier entry can have
 /// written such a row.
 pub(crate) fn began_at(table: Table, key: &[u8]) -> Option<EntryIndex> {
-    let scoped = match table {
-        Table::Members if key.first().is_some_and(|set| is_of_session(*set)) => key.get(1..)?,
-        Table::Intents => key,
-        _ => return None,
-    };
+    let (_, rest) = split_ordered(table, key)?;
+    Some(EntryIndex(u64::from_be_bytes(*rest.first_chunk()?)))
+}
 
-    let index = scoped.strip_prefix(&[ORDERED])?.first_chunk()?;
-    Some(EntryIndex(u64::from_be_bytes(*index)))
+/// Splits the key of a row under an ordered scope: into what all such rows of its table or set begin
+/// with, and the rest.
+pub(crate) fn split_ordered(table: Table, key: &[u8]) -> Option<(&[u8], &[u8])> {
+    match (table, key) {
+        (Table::Members, [set, ORDERED, ..]) if is_of_session(*set) => key.split_at_checked(2),
+        (Table::Intents, [ORDERED, ..]) => key.split_at_checked(1),
+        _ => None,
+    }
 }

@@ -7,6 +7,8 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 
+use crate::storage::store::KeyRange;
+
 /// The capacity that a cleared map retains, in bytes.
 const RETAINED_BYTES_MAX: usize = 4 << 20;
 
@@ -18,6 +20,8 @@ pub struct RowMap {
     rows: Vec<Extent>,
     index: HashTable<RowId>,
     hasher: RandomState,
+    /// Some row has a smaller key than the one before it.
+    is_unsorted: bool,
 }
 
 /// Identifies a row until the map is cleared.
@@ -100,6 +104,32 @@ impl RowMap {
             .map(|row| (row.key(&self.bytes), row.value(&self.bytes)))
     }
 
+    /// Returns the rows in a range, in insertion order.
+    pub fn range<'a>(
+        &'a self,
+        range: KeyRange<'_>,
+    ) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> {
+        let position = |key| self.rows.partition_point(|row| row.key(&self.bytes) < key);
+        let rows = if self.is_unsorted {
+            &self.rows[..]
+        } else {
+            &self.rows[position(range.from)..position(range.to.max(range.from))]
+        };
+        rows.iter()
+            .map(|row| (row.key(&self.bytes), row.value(&self.bytes)))
+            .filter(move |(key, _)| (range.from..range.to).contains(key))
+    }
+
+    /// Returns the rows in the order of their keys.
+    pub fn sorted(&self) -> Vec<(&[u8], Option<&[u8]>)> {
+        let mut rows = Vec::from_iter(self.iter());
+        if self.is_unsorted {
+            // This sort exploits the run that each group's rows form.
+            rows.sort_by_key(|(key, _)| *key);
+        }
+        rows
+    }
+
     /// Returns whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
@@ -137,6 +167,7 @@ impl RowMap {
             rows,
             index,
             hasher,
+            ..
         } = self;
         let key_at = |row_id: &RowId| rows[row_id.0].key(bytes);
         match index.entry(
@@ -158,6 +189,11 @@ impl RowMap {
 
     /// Adds a row without indexing its key.
     pub(crate) fn push(&mut self, key: &[u8], value: Option<&[u8]>) -> RowId {
+        self.is_unsorted = self.is_unsorted
+            || self
+                .rows
+                .last()
+                .is_some_and(|last| key < last.key(&self.bytes));
         self.rows.push(Extent::append(&mut self.bytes, key, value));
         RowId(self.rows.len() - 1)
     }
@@ -171,6 +207,7 @@ impl RowMap {
         self.bytes.clear();
         self.rows.clear();
         self.index.clear();
+        self.is_unsorted = false;
     }
 }
 
@@ -198,6 +235,11 @@ mod tests {
                 model.insert(key.as_slice(), value.as_deref());
                 prop_assert_eq!(map.iter().count(), model.len());
                 prop_assert_eq!(&map.iter().collect::<BTreeMap<_, _>>(), &model);
+                prop_assert_eq!(map.sorted(), Vec::from_iter(model.clone()));
+
+                let range = KeyRange { from: key, to: &[2, 1] };
+                let within = model.iter().filter(|(key, _)| (range.from..range.to).contains(*key));
+                prop_assert_eq!(BTreeMap::from_iter(map.range(range)), within.map(|(key, value)| (*key, *value)).collect());
             }
         }
     }

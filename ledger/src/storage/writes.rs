@@ -2,6 +2,7 @@
 //! digest.
 
 mod cache;
+mod filter;
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -81,10 +82,13 @@ impl<'a> WriteSet<'a> {
         store: &'a dyn Store,
         memory: &'a mut RowCache,
         next: EntryIndex,
-    ) -> Self {
+    ) -> Result<Self, StoreFault> {
+        if !memory.always_asks {
+            memory.filter.advance(&DynStore(store))?;
+        }
         let mut writes = Self::new(store, memory);
         writes.memory.get_mut().set_next(next);
-        writes
+        Ok(writes)
     }
 
     pub(crate) fn store(&self) -> DynStore<'a> {
@@ -125,8 +129,8 @@ impl<'a> WriteSet<'a> {
         let known = self.memory.borrow().rows(table).map.find(key);
         let found = match known {
             Some(row_id) => RowHandle(table, row_id),
-            None if self.memory.borrow().has_all_like(table, key) => return see(None),
-            None if table.is_cached() => self.load(table, key)?,
+            None if self.is_absent(table, key) => return see(None),
+            None if table.is_cached() => self.keep(table, key, self.store.get(table, key)?),
             None => return see(self.store.get(table, key)?.as_deref()),
         };
         self.see(found, |_, value| see(value))
@@ -145,15 +149,25 @@ impl<'a> WriteSet<'a> {
 
     #[cold]
     fn load(&self, table: Table, key: &[u8]) -> Result<RowHandle, StoreFault> {
-        let value = self.store.get(table, key)?;
-        Ok(RowHandle(
-            table,
-            self.memory
-                .borrow_mut()
-                .rows_mut(table)
-                .map
-                .put(key, value.as_deref()),
-        ))
+        let value = if self.is_absent(table, key) {
+            None
+        } else {
+            self.store.get(table, key)?
+        };
+        Ok(self.keep(table, key, value))
+    }
+
+    /// Returns whether a row that is not cached is known to be absent.
+    #[inline]
+    fn is_absent(&self, table: Table, key: &[u8]) -> bool {
+        let mut memory = self.memory.borrow_mut();
+        memory.has_all_like(table, key) || memory.filter.lacks(table, key)
+    }
+
+    #[cold]
+    fn keep(&self, table: Table, key: &[u8], value: Option<Vec<u8>>) -> RowHandle {
+        let mut memory = self.memory.borrow_mut();
+        RowHandle(table, memory.rows_mut(table).map.put(key, value.as_deref()))
     }
 
     /// Passes a row's key and value to `see`, which must not do lookups itself.

@@ -42,7 +42,9 @@ pub fn commit(world: &mut World) -> v1::StateCommitment {
     let Outcome::Committed(at) = world.apply(peer::item::Item::Commitment(said.clone())) else {
         panic!("not committed")
     };
-    world.store.commit(index.take_changes(Some(at)));
+    world
+        .store
+        .commit(index.take_changes(&world.store, Some(at)).unwrap());
     assert_eq!(indexed_commitment(&world.store).unwrap().unwrap().index, at);
     said
 }
@@ -271,7 +273,7 @@ fn map_is_independent_of_step_size() {
             size = (size + step).min(world.ledger.tree_size().0);
             index.advance(&store, TreeSize(size)).unwrap();
             if size % 2 == 0 {
-                store.commit(index.take_changes(None));
+                store.commit(index.take_changes(&store, None).unwrap());
                 index = KeyIndex::open(&store).unwrap();
             }
         }

@@ -115,7 +115,7 @@ fn indexed(mut store: MapStore, size: TreeSize) -> MapStore {
     while index.size() < size {
         index.advance(&store, size).unwrap();
     }
-    store.commit(index.take_changes(None));
+    store.commit(index.take_changes(&store, None).unwrap());
     store
 }
 

@@ -20,12 +20,12 @@ use crate::{
     storage::state::{StateDb, StateStore},
 };
 
-/// Limit on buffered rows; beyond it they are flushed early.
+/// Limit on the growth of the index; beyond it, its rows are published early.
 const BUFFERED_BYTES_MAX: usize = 48 << 20;
 /// Limit on verified commitments whose rows are only in memory. A node that catches up verifies
 /// many in a row, and a restart repeats these.
 const UNWRITTEN_MAX: u32 = 128;
-/// Limit on the entries whose rows are only in the state's buffer. A crash repeats these.
+/// Limit on the entries whose heads and map are only in memory. A crash repeats these.
 const UNDRAINED_MAX: u64 = 200_000;
 /// How often such a node logs its progress.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -67,7 +67,7 @@ pub(super) struct IndexWorker {
     written: Option<EntryIndex>,
     /// Commitments verified since rows were last written.
     unwritten: u32,
-    /// The size of the index when its rows last left the state's buffer.
+    /// The size of the index when its heads and map were last stored.
     drained: TreeSize,
     logged_at: Instant,
 }
@@ -283,7 +283,7 @@ impl IndexWorker {
     fn write(&mut self) -> Result<(), IndexerError> {
         self.unwritten = 0;
         let confirmed = self.confirmed.map(|commitment| commitment.index);
-        self.state.write_own(self.index.take_changes(confirmed))?;
+        self.state.publish_index(&mut self.index, confirmed)?;
 
         if self.index.size().0.abs_diff(self.drained.0) >= UNDRAINED_MAX {
             self.state.drain_all()?;

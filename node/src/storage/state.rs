@@ -17,6 +17,7 @@ mod attached_logs;
 pub(crate) mod copy_checks;
 mod database;
 mod directory;
+mod drainer;
 mod ended_log;
 mod ended_logs;
 mod error;
@@ -125,7 +126,7 @@ impl StateStore {
             lending: Arc::default(),
             root,
         };
-        Ok((store.clone(), StateWriter::new(store, pointer)))
+        Ok((store.clone(), StateWriter::new(store, pointer)?))
     }
 
     /// Returns whether `dir` holds a state that was opened before.

@@ -226,7 +226,7 @@ impl Audit {
             {
                 let key = self.session_key(&attempt.session);
                 reader.read(&key, &key, first..first + 1);
-                reader.outcomes(&key, &[(&[], first)], first..period.end);
+                self.read_outcomes(&mut reader, &key, first..period.end);
             }
         }
         reader.missing
@@ -251,7 +251,7 @@ impl Audit {
             }
             // Another outcome may show that it ran after all.
             if is_given_up {
-                reader.outcomes(&key, &[(&[], first)], first..period.end);
+                self.read_outcomes(&mut reader, &key, first..period.end);
             }
         }
         reader.missing
@@ -269,7 +269,7 @@ impl Audit {
                 .is_some_and(|it| open.contains(&it));
             if let Some(first) = attempt.first.filter(|_| is_sampled) {
                 let key = self.session_key(&attempt.session);
-                reader.outcomes(&key, &[(&[], first)], first..self.listed_size());
+                self.read_outcomes(&mut reader, &key, first..self.listed_size());
             }
         }
         reader.missing

@@ -239,7 +239,7 @@ impl Audit {
                 .filter(|first| ends_in_period && *first < start)
             {
                 reader.read(&key, &key, first..first + 1);
-                reader.outcomes(&key, &[(&[], first)], first..start);
+                self.read_outcomes(&mut reader, &key, first..start);
             }
             if let Some(request) = attempt
                 .retried_request()

@@ -9,6 +9,7 @@ use std::ops::Range;
 use proofline_proofs::internal::{ListReader, MissingList, ProvenLists};
 use proofline_proofs::{DEPTH_MAX, EntryKey, LogEntry};
 use proofline_proto::built_in::{CONFIRMED_IN_AGENT, UNMATCHED_OUTCOME};
+use proofline_proto::feature::Feature;
 use proofline_proto::logs;
 use proofline_proto::v1::{self, Dimension, EntryKind};
 
@@ -333,7 +334,7 @@ impl Audit {
             }
             // Another outcome may show that it ran after all.
             if call.result == v1::CallResult::NotRun {
-                reader.outcomes(&key, &[(&[], first)], first..period.end);
+                self.read_outcomes(&mut reader, &key, first..period.end);
             }
         }
         reader.missing
@@ -365,7 +366,7 @@ impl Audit {
         for action in &self.sample {
             let (key, index) = (self.session_key(&action.call.session), action.call.at.index);
             if action.outcome.is_none() {
-                reader.outcomes(&key, &[(&[], index)], index..self.listed_size());
+                self.read_outcomes(&mut reader, &key, index..self.listed_size());
             }
             if action.prompt.is_none() && logs::log_of(index) > 0 {
                 let question = v1::LineageQuestion {
@@ -402,6 +403,20 @@ impl Audit {
     pub(super) fn listed_period(&self) -> Range<u64> {
         let context = &self.proof.context;
         context.start.index..context.end.index.min(self.listed_size())
+    }
+
+    /// Reads the outcomes in a window of the call whose first report begins that window.
+    pub(super) fn read_outcomes(
+        &self,
+        reader: &mut ListReader<'_>,
+        session: &EntryKey,
+        window: Range<u64>,
+    ) {
+        let first = window.start;
+        if Feature::OutcomesByPosition.is_in(self.apply_version) && !session.value.is_empty() {
+            reader.read(session, session, first..first + 1);
+        }
+        reader.outcomes(session, &[(&[], first)], window);
     }
 
     pub(super) fn session_key(&self, session: &str) -> EntryKey {

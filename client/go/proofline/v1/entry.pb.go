@@ -2673,6 +2673,7 @@ type Relations struct {
 	WriterSessionId   string                 `protobuf:"bytes,10,opt,name=writer_session_id,json=writerSessionId,proto3" json:"writer_session_id,omitempty"`      // the session of that entry
 	LiftsHold         bool                   `protobuf:"varint,11,opt,name=lifts_hold,json=liftsHold,proto3" json:"lifts_hold,omitempty"`                         // it is an allowed report of the same action whose first report was held
 	HandedOffBy       string                 `protobuf:"bytes,12,opt,name=handed_off_by,json=handedOffBy,proto3" json:"handed_off_by,omitempty"`                  // with `new_identity`: the first session whose hand-off began this one, for the same person. From apply version 7
+	CallPosition      *uint64                `protobuf:"varint,13,opt,name=call_position,json=callPosition,proto3,oneof" json:"call_position,omitempty"`          // of an intent, or with `call_index`: the position of the call's first report in its session, if apply version 7 recorded that report
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2789,6 +2790,13 @@ func (x *Relations) GetHandedOffBy() string {
 		return x.HandedOffBy
 	}
 	return ""
+}
+
+func (x *Relations) GetCallPosition() uint64 {
+	if x != nil && x.CallPosition != nil {
+		return *x.CallPosition
+	}
+	return 0
 }
 
 // The ledger's answer to a token request. A call has at most one token: a later report of it repeats the grant.
@@ -7571,7 +7579,7 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\x05token\x18\t \x01(\v2\x18.proofline.v1.TokenGrantR\x05token\x125\n" +
 	"\trelations\x18\n" +
 	" \x01(\v2\x17.proofline.v1.RelationsR\trelations\x12+\n" +
-	"\x11exceptions_digest\x18\v \x01(\fR\x10exceptionsDigest\"\xdb\x03\n" +
+	"\x11exceptions_digest\x18\v \x01(\fR\x10exceptionsDigest\"\x97\x04\n" +
 	"\tRelations\x12!\n" +
 	"\fnew_identity\x18\x01 \x01(\bR\vnewIdentity\x12\x1d\n" +
 	"\n" +
@@ -7588,7 +7596,9 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	" \x01(\tR\x0fwriterSessionId\x12\x1d\n" +
 	"\n" +
 	"lifts_hold\x18\v \x01(\bR\tliftsHold\x12\"\n" +
-	"\rhanded_off_by\x18\f \x01(\tR\vhandedOffBy\"\xe0\x01\n" +
+	"\rhanded_off_by\x18\f \x01(\tR\vhandedOffBy\x12(\n" +
+	"\rcall_position\x18\r \x01(\x04H\x00R\fcallPosition\x88\x01\x01B\x10\n" +
+	"\x0e_call_position\"\xe0\x01\n" +
 	"\n" +
 	"TokenGrant\x124\n" +
 	"\arefusal\x18\x01 \x01(\x0e2\x1a.proofline.v1.TokenRefusalR\arefusal\x12\x19\n" +
@@ -8386,6 +8396,7 @@ func file_proofline_v1_entry_proto_init() {
 		(*EntryCore_ErasureCarriedOut)(nil),
 	}
 	file_proofline_v1_entry_proto_msgTypes[12].OneofWrappers = []any{}
+	file_proofline_v1_entry_proto_msgTypes[22].OneofWrappers = []any{}
 	file_proofline_v1_entry_proto_msgTypes[38].OneofWrappers = []any{
 		(*Command_RegisterCollector)(nil),
 		(*Command_RevokeCollector)(nil),

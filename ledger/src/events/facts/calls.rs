@@ -103,6 +103,8 @@ pub(crate) struct GrantedCall {
 #[derive(Clone, Debug)]
 pub(crate) struct FirstReport {
     pub(crate) index: EntryIndex,
+    /// Its position in its session, if its decision states that.
+    pub(crate) position: Option<u64>,
     /// The original decision, if it also applies to this report.
     pub(crate) decision: Option<v1::Decision>,
     /// That decision was ALLOW and the call has not run yet, so rules that only this report matches
@@ -184,6 +186,7 @@ fn first_of_outcome(
 
     Ok(Some(FirstReport {
         index: first,
+        position: intent.call_position,
         decision: None,
         can_be_stopped: false,
         is_held_action: false,
@@ -467,6 +470,7 @@ impl FirstReport {
         });
         Ok(same.map(|first| Self {
             index: EntryIndex(request.call_index),
+            position: first.call_position(),
             can_be_stopped: !claims_no_more(again, &first.action, ledger.log.version),
             is_permitted_request: first.decision.verdict() == v1::Verdict::Allow,
             decision: Some(first.decision),
@@ -484,14 +488,15 @@ impl FirstReport {
         again: &v1::ActionIntent,
     ) -> Result<Option<Self>, StoreFault> {
         let version = ledger.log.version;
-        let Some(StoredIntent {
+        let Some(stored) = intents::read(ledger, writes, index)? else {
+            return Ok(None);
+        };
+        let position = stored.call_position();
+        let StoredIntent {
             decision,
             action: first,
             ..
-        }) = intents::read(ledger, writes, index)?
-        else {
-            return Ok(None);
-        };
+        } = stored;
         if !claims_no_more(again, &first, version) {
             return Ok(None);
         }
@@ -524,6 +529,7 @@ impl FirstReport {
                 == (&first.action_digest, first.amount_minor, &first.resources);
         Ok(Some(Self {
             index,
+            position,
             is_permitted_request: false,
             is_held_action,
             decision: still_applies.then_some(decision),

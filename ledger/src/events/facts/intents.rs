@@ -20,6 +20,8 @@ pub(super) struct IntentRecord {
     pub(super) verdict: v1::Verdict,
     /// The entry of the call's first report; 0 if this was the first.
     pub(super) same_call_as: u64,
+    /// The position of the call's first report in its session, if its decision states that.
+    pub(super) call_position: Option<u64>,
     pub(super) action: v1::ActionIntent,
     /// The purpose that applied.
     pub(super) purpose: String,
@@ -112,6 +114,7 @@ pub(super) fn find_for_outcome(
         awaited_confirmation: intent.decision.awaits_confirmation(),
         teaches_baseline: teaches_baseline(ledger, &intent.decision),
         same_call_as,
+        call_position: intent.call_position(),
         action: intent.action,
         purpose: Some(intent.decision.purpose_id)
             .filter(|id| !id.is_empty())

@@ -17,7 +17,7 @@ use crate::model::outcome::shows_run;
 use crate::model::purpose::{PurposeLimit, exceeded_limits};
 use crate::state::Ledger;
 use crate::state::blocked_calls::{self, BlockedCallRow};
-use crate::state::session::Slot;
+use crate::state::session::{OpenSession, Slot};
 use crate::storage::key;
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
@@ -88,13 +88,23 @@ impl Observation<'_> {
         }
 
         match (&event.body, sources.intent) {
+            (Some(Body::ActionIntent(_)), _) => {
+                let session = sources.slot.and_then(|slot| tx.ledger.sessions.at(slot));
+                let own =
+                    session.filter(|_| Feature::OutcomesByPosition.is_in(tx.ledger.log.version));
+                relations.call_position = match &self.first {
+                    Some(first) => first.position,
+                    None => own.map(OpenSession::size),
+                };
+            }
             (Some(Body::ActionOutcome(outcome)), Some(intent)) => {
                 relations.call_index = intent.resolves().0;
+                relations.call_position = intent.call_position;
                 relations.set_result(self.end_call(tx.writes, outcome, intent));
             }
             (Some(Body::DataAccess(access)), _) => {
                 if let Some(call) = self.blocked_call_of(tx.ledger, tx.writes, access)? {
-                    relations.call_index = call;
+                    (relations.call_index, relations.call_position) = call;
                     relations.set_result(CallResult::Ran);
                     self.ran_despite_block = true;
                 }
@@ -147,13 +157,13 @@ impl Observation<'_> {
     }
 
     /// If a target served a resource whose newest call in the session was blocked, returns the
-    /// first report of that call.
+    /// index and the position of that call's first report.
     fn blocked_call_of(
         &self,
         ledger: &Ledger,
         writes: &WriteSet<'_>,
         access: &v1::DataAccess,
-    ) -> Result<Option<u64>, StoreFault> {
+    ) -> Result<Option<(u64, Option<u64>)>, StoreFault> {
         let is_served = self.event.vantage() == v1::Vantage::TargetObserved
             && (access.status() == OutcomeStatus::Succeeded
                 || (access.records > 0 && access.status() != OutcomeStatus::Denied));
@@ -176,8 +186,8 @@ impl Observation<'_> {
                 && may_cause(&intent.action, access)
         });
         Ok(earlier.map(|intent| match intent.decision.same_call_as {
-            0 => index.0,
-            first => first,
+            0 => (index.0, intent.call_position()),
+            first => (first, intent.call_position()),
         }))
     }
 

@@ -69,11 +69,12 @@ pub struct MapCheck {
 
 impl MapCheck {
     /// Extends the store's key index to the commitment. It reads the entries whose keys `recent`
-    /// lacks.
+    /// lacks. `kept` holds the index from one check to the next.
     pub fn run(
         self,
         store: &mut impl WritableStore,
         recent: &RecentKeys,
+        kept: &mut Option<KeyIndex>,
     ) -> Result<(), Divergence> {
         let Self {
             index,
@@ -81,10 +82,13 @@ impl MapCheck {
             map_root,
         } = self;
 
-        let mut keys = KeyIndex::open(store)?;
+        let keys = match kept {
+            Some(keys) if keys.size().log() == size.log() => keys,
+            _ => kept.insert(KeyIndex::open(store)?),
+        };
         while keys.size() < size {
             keys.advance_with(store, recent, size)?;
-            store.write(keys.take_changes(None))?;
+            store.write(keys.take_changes(store, None)?)?;
         }
 
         if keys.root() != map_root {
@@ -96,6 +100,6 @@ impl MapCheck {
             });
         }
 
-        Ok(store.write(keys.take_changes(Some(index)))?)
+        Ok(store.write(keys.take_changes(store, Some(index))?)?)
     }
 }

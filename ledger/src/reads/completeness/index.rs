@@ -1,21 +1,25 @@
 //! Advances the key lists and the map from one log size to another.
 //!
 //! Invariant: a [`KeyIndex`] is a function of the entries below its size alone, regardless of the
-//! steps taken. It buffers changes until they are written.
+//! steps taken. It holds its changes in memory, where a snapshot serves them until they are written.
 
 use prost::Message;
 
 use super::commitment::CommitmentAt;
 use super::indexes::IndexEncoding;
-use super::list::{Leaves, ListHead};
-use super::map::{self, Leaf};
-use super::pending::PendingRows;
+use super::list::Leaves;
+use super::trie::{Trie, Update};
 use crate::crypto::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize};
-use crate::index::postings::{PostingList, RecentKeys, collect_postings};
+use crate::index::postings::{RecentKeys, collect_postings};
 use crate::storage::key;
 use crate::storage::row;
 use crate::storage::store::{Change, Changes, Store, StoreFault, Table};
+
+/// A trie that has grown beyond this is evicted at its next snapshot.
+const KEPT_BYTES_MAX: usize = 96 << 20;
+/// The approximate memory use of a completed row.
+const COMPLETED_ROW_BYTES: usize = 256;
 
 /// The one row of [`Table::KeyIndex`].
 #[derive(Clone, PartialEq, Message)]
@@ -49,8 +53,67 @@ pub struct KeyIndex {
     size: TreeSize,
     stored: TreeSize,
     keys: u64,
-    root: Hash,
-    pending: PendingRows,
+    trie: Trie,
+    /// See [`IndexSnapshot`].
+    base: TreeSize,
+    encoding: IndexEncoding,
+    /// The blocks and roots of lists that were completed since the last snapshot.
+    completed: Vec<Change>,
+    /// The approximate memory use of the trie: now, and after the last snapshot.
+    bytes: usize,
+    stored_bytes: usize,
+}
+
+/// One version of the heads and the map, over a store that has an earlier version or the same.
+#[derive(Clone, Debug)]
+pub struct IndexSnapshot {
+    trie: Trie,
+    row: KeyIndexRow,
+    /// The store must have reached this size, for the parts of the trie that are not in memory.
+    base: TreeSize,
+    encoding: IndexEncoding,
+}
+
+impl IndexSnapshot {
+    /// Reads a row as if its changes were written to the store.
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the store fails or holds damaged rows.
+    pub fn get(
+        &self,
+        store: &impl Store,
+        table: Table,
+        key: &[u8],
+    ) -> Result<Option<Vec<u8>>, StoreFault> {
+        match (table, Hash::from_slice(key)) {
+            (Table::KeyIndex, _) if key == key::SINGLE => Ok(Some(self.row.encode_to_vec())),
+            (Table::KeyHeads, Some(key)) => self.trie.head_row(store, &key, self.encoding),
+            (Table::KeyMap, _) => self.trie.page_row(store, key),
+            _ => store.get(table, key),
+        }
+    }
+
+    /// Returns whether the store has what the snapshot lacks. If not, the changes of the previous
+    /// snapshot must be written first.
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the store fails or holds damaged rows.
+    pub fn fits(&self, store: &impl Store) -> Result<bool, StoreFault> {
+        Ok(stored(store)?.size >= self.base.0)
+    }
+
+    /// Returns the rows that bring the store to this version, to be committed atomically.
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the store fails or holds damaged rows.
+    pub fn changes(&self, store: &impl Store) -> Result<Changes, StoreFault> {
+        let before = stored(store)?;
+        let mut rows = self
+            .trie
+            .changes(store, TreeSize(before.size), self.encoding)?;
+        rows.extend((before != self.row).then(|| self.row.change()));
+        Ok(Changes { rows })
+    }
 }
 
 impl KeyIndex {
@@ -65,16 +128,17 @@ impl KeyIndex {
             return Err(damaged());
         }
 
-        let pending = PendingRows::default();
         let size = TreeSize(row.size).max(crate::reads::listing::head(store)?.size.start());
-        let root = map::root(&pending, store)?;
-
         Ok(Self {
             size,
             stored: size,
             keys: row.keys,
-            root,
-            pending,
+            trie: Trie::open(store)?,
+            base: TreeSize(row.size),
+            encoding: IndexEncoding::Plain,
+            completed: Vec::new(),
+            bytes: 0,
+            stored_bytes: 0,
         })
     }
 
@@ -83,7 +147,7 @@ impl KeyIndex {
         self.size
     }
 
-    /// Returns how many entries the written rows cover.
+    /// Returns how many entries its last snapshot covers.
     pub fn stored(&self) -> TreeSize {
         self.stored
     }
@@ -95,12 +159,12 @@ impl KeyIndex {
 
     /// Returns the root of the map.
     pub fn root(&self) -> Hash {
-        self.root
+        self.trie.root()
     }
 
-    /// Returns the approximate size of the unwritten changes, in bytes.
+    /// Returns by about how many bytes it has grown since its last snapshot.
     pub fn held_bytes(&self) -> usize {
-        self.pending.bytes()
+        self.bytes.saturating_sub(self.stored_bytes) + self.completed.len() * COMPLETED_ROW_BYTES
     }
 
     /// Advances one step towards `to`, bounded by the memory that the entries' keys need. The index
@@ -127,60 +191,63 @@ impl KeyIndex {
             return Ok(());
         }
 
-        let mut leaves = Vec::new();
-        let (found, to) = collect_postings(store, recent, self.size, to)?;
-        // An entry has one leaf, however many lists it is in.
-        let hashes = Leaves::between(self.size, to);
-        let encoding =
+        let (mut lists, to) = collect_postings(store, recent, self.size, to)?;
+        lists.sort_unstable_by_key(|list| list.key);
+        self.encoding =
             IndexEncoding::from_apply_version(crate::reads::listing::apply_version(store)?);
-        for PostingList {
-            key,
-            indexes,
-            outcomes_from,
-        } in found
-        {
-            // Most keys of outcomes are new in this step, and are never written again.
-            let mut list = match outcomes_from {
-                Some(first) if first >= self.size.0 => ListHead::default(),
-                _ => ListHead::read(&self.pending, store, &key)?,
-            };
-            self.keys += u64::from(list.count() == 0);
 
-            let head = list.append(&mut self.pending, &key, &indexes, &hashes, encoding);
-            match outcomes_from {
-                Some(_) => self.pending.put_uncached_head(&key.0, &head),
-                None => self.pending.put(Table::KeyHeads, &key.0, &head),
-            }
-            leaves.push(Leaf {
-                key,
-                count: list.count(),
-                root: list.root(),
-            });
-        }
-
-        leaves.sort_unstable_by_key(|leaf| leaf.key);
-        if !leaves.is_empty() {
-            self.root = map::update(&mut self.pending, store, &leaves)?;
-        }
-
+        let update = Update {
+            store,
+            size: to,
+            // An entry has one leaf, however many lists it is in.
+            hashes: Leaves::between(self.size, to),
+            encoding: self.encoding,
+            completed: &mut self.completed,
+            keys: &mut self.keys,
+            bytes: &mut self.bytes,
+        };
+        update.apply(&mut self.trie, &lists)?;
         self.size = to;
         Ok(())
     }
 
-    /// Takes all unwritten changes, to be committed atomically, with the latest verified
-    /// commitment. Queries are served from the rows while both cover the same number of entries.
-    pub fn take_changes(&mut self, confirmed: Option<EntryIndex>) -> Changes {
-        let row = KeyIndexRow {
-            size: self.size.0,
-            keys: self.keys,
-            confirmed: confirmed.map(|index| index.0),
-            is_received: false,
+    /// Returns the rows that are complete, and a snapshot of the others with the latest verified
+    /// commitment. Queries are served while both cover the same number of entries. From now on, the
+    /// index must be given a store that shows all of these rows.
+    pub fn snapshot(&mut self, confirmed: Option<EntryIndex>) -> (Changes, IndexSnapshot) {
+        let snapshot = IndexSnapshot {
+            trie: self.trie.clone(),
+            row: KeyIndexRow {
+                size: self.size.0,
+                keys: self.keys,
+                confirmed: confirmed.map(|index| index.0),
+                is_received: false,
+            },
+            base: self.base,
+            encoding: self.encoding,
         };
-        let mut rows = self.pending.take();
-        rows.push(row.change());
 
-        self.stored = self.size;
-        Changes { rows }
+        if self.bytes > KEPT_BYTES_MAX {
+            self.trie.evict();
+            (self.base, self.bytes) = (self.size, 0);
+        }
+        (self.stored, self.stored_bytes) = (self.size, self.bytes);
+        let rows = std::mem::take(&mut self.completed);
+        (Changes { rows }, snapshot)
+    }
+
+    /// Takes a [snapshot](Self::snapshot) as rows, to be committed atomically.
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the store fails or holds damaged rows.
+    pub fn take_changes(
+        &mut self,
+        store: &impl Store,
+        confirmed: Option<EntryIndex>,
+    ) -> Result<Changes, StoreFault> {
+        let (mut changes, snapshot) = self.snapshot(confirmed);
+        changes.rows.extend(snapshot.changes(store)?.rows);
+        Ok(changes)
     }
 }
 

@@ -7,14 +7,13 @@
 use std::collections::HashMap;
 
 use super::indexes::{self, IndexEncoding};
-use super::pending::PendingRows;
 use crate::crypto::frontier::Frontier;
 use crate::crypto::hash::{ContentHash, Hash, key_entry};
 use crate::ids::TreeSize;
 use crate::reads::set_proof::{Subtree, root_over, set_proof};
 use crate::storage::key;
 use crate::storage::row;
-use crate::storage::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
+use crate::storage::store::{Change, Direction, KeyRange, Row, Store, StoreFault, Table};
 
 /// Indexes of a full block: 2^6.
 const BLOCK: u64 = BLOCK_INDEXES as u64;
@@ -31,12 +30,8 @@ pub(crate) struct ListHead {
 
 impl ListHead {
     /// Reads the head of a list; empty for a key that no entry carries.
-    pub(crate) fn read(
-        pending: &PendingRows,
-        store: &impl Store,
-        hashed_key: &Hash,
-    ) -> Result<Self, StoreFault> {
-        match pending.get(store, Table::KeyHeads, &hashed_key.0)? {
+    pub(crate) fn read(store: &impl Store, hashed_key: &Hash) -> Result<Self, StoreFault> {
+        match store.get(Table::KeyHeads, &hashed_key.0)? {
             None => Ok(Self::default()),
             Some(row) => Self::decode(&row).ok_or_else(|| Table::KeyHeads.damaged(&hashed_key.0)),
         }
@@ -52,7 +47,7 @@ impl ListHead {
         (tail.len() as u64 == count % BLOCK).then_some(Self { tree, tail })
     }
 
-    fn encode(&self, encoding: IndexEncoding) -> Vec<u8> {
+    pub(super) fn encode(&self, encoding: IndexEncoding) -> Vec<u8> {
         let mut row = self.tree.size().to_be_bytes().to_vec();
         row.extend(row::join(self.tree.peaks()));
         encoding.append(&mut row, &self.tail);
@@ -74,36 +69,42 @@ impl ListHead {
         self.tree.root()
     }
 
-    /// Appends ascending indexes to the list, and returns the row of its head.
+    /// Returns the memory that it holds beside its own size.
+    pub(super) fn heap_bytes(&self) -> usize {
+        size_of_val(self.tree.peaks()) + size_of_val(self.tail.as_slice())
+    }
+
+    /// Appends ascending indexes to the list. `completed` gets the rows that will not change again.
     pub(super) fn append(
         &mut self,
-        pending: &mut PendingRows,
+        completed: &mut Vec<Change>,
         hashed_key: &Hash,
         indexes: &[u64],
         hashes: &Leaves,
         encoding: IndexEncoding,
-    ) -> Vec<u8> {
+    ) {
         let first_block = self.tree.size() / BLOCK;
         self.tree
             .extend(hashes.at(indexes), |height, number, root| {
-                if let Some(level) = stored_level(height) {
-                    pending.put(
-                        Table::KeyHashes,
-                        &key::key_hash(hashed_key, level, number),
-                        &root.0,
-                    );
-                }
+                completed.extend(stored_level(height).map(|level| Change {
+                    table: Table::KeyHashes,
+                    key: key::key_hash(hashed_key, level, number),
+                    value: Some(root.0.to_vec()),
+                }));
             });
 
-        self.tail.extend(indexes);
-        let (full, rest) = self.tail.as_chunks::<BLOCK_INDEXES>();
+        let all = [&self.tail, indexes].concat();
+        let (full, rest) = all.as_chunks::<BLOCK_INDEXES>();
         for (number, block) in (first_block..).zip(full) {
             let mut row = Vec::new();
             encoding.append(&mut row, block);
-            pending.put(Table::KeyBlocks, &key::key_block(hashed_key, number), &row);
+            completed.push(Change {
+                table: Table::KeyBlocks,
+                key: key::key_block(hashed_key, number),
+                value: Some(row),
+            });
         }
-        self.tail = rest.to_vec();
-        self.encode(encoding)
+        self.tail = if full.is_empty() { all } else { rest.to_vec() };
     }
 }
 
@@ -159,7 +160,7 @@ const BLOCKS_CACHED: usize = 256;
 
 impl<'a, S: Store> KeyList<'a, S> {
     pub(crate) fn open(store: &'a S, hashed_key: Hash) -> Result<Self, StoreFault> {
-        let head = ListHead::read(&PendingRows::default(), store, &hashed_key)?;
+        let head = ListHead::read(store, &hashed_key)?;
         Ok(Self {
             store,
             key_hash: hashed_key,
@@ -372,20 +373,17 @@ mod tests {
         let mut store = MapStore::default();
         let encodings = [IndexEncoding::Plain, IndexEncoding::Deltas];
         for (group, encoding) in groups.iter().zip(encodings.into_iter().cycle()) {
-            let mut pending = PendingRows::default();
-            let mut head = ListHead::read(&pending, &store, hashed_key).unwrap();
+            let mut rows = Vec::new();
+            let mut head = ListHead::read(&store, hashed_key).unwrap();
             let (from, to) = (group.first().unwrap(), group.last().unwrap() + 1);
-            let row = head.append(
-                &mut pending,
-                hashed_key,
-                group,
-                &Leaves::between(TreeSize(*from), TreeSize(to)),
-                encoding,
-            );
-            pending.put(Table::KeyHeads, &hashed_key.0, &row);
-            store.commit(Changes {
-                rows: pending.take(),
+            let leaves = Leaves::between(TreeSize(*from), TreeSize(to));
+            head.append(&mut rows, hashed_key, group, &leaves, encoding);
+            rows.push(Change {
+                table: Table::KeyHeads,
+                key: hashed_key.0.to_vec(),
+                value: Some(head.encode(encoding)),
             });
+            store.commit(Changes { rows });
         }
         store
     }
@@ -447,7 +445,7 @@ mod tests {
         );
         let mut without = MapStore::default();
         without.commit(Changes {
-            rows: vec![crate::Change {
+            rows: vec![Change {
                 table: Table::KeyHeads,
                 key: of.0.to_vec(),
                 value: Some(row),

@@ -1,16 +1,20 @@
 //! The map over all keys: a binary trie over the bits of their hashes, in which a subtree with one
 //! key is that key's leaf.
 //!
-//! A page holds four levels as sixteen slots, each empty, a leaf, or the root of a child page. The
-//! map depends only on the keys, never on insertion order.
+//! It is computed [in memory](super::trie), and stored in pages. A page holds four levels as sixteen
+//! slots, each empty, a leaf, or the root of a child page. The map depends only on the keys, never on
+//! insertion order.
 
-use super::pending::PendingRows;
+use smallvec::SmallVec;
+
 use crate::crypto::hash::{Hash, map_leaf, map_node};
 use crate::storage::store::{Store, StoreFault, Table};
 
 /// The number of nibbles in a key's hash, which bounds the page depth.
 const DEPTH_MAX: usize = 64;
-const SLOTS: usize = 16;
+pub(super) const SLOTS: usize = 16;
+/// Levels of the trie in a page.
+pub(super) const LEVELS: usize = 4;
 
 /// The map's value for one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,19 +28,37 @@ pub(crate) struct Leaf {
 }
 
 impl Leaf {
-    fn hash(&self) -> Hash {
-        map_leaf(&self.key, self.count, &self.root)
+    pub(super) fn encode(&self) -> [u8; 72] {
+        let mut bytes = [0; 72];
+        bytes[..32].copy_from_slice(&self.key.0);
+        bytes[32..40].copy_from_slice(&self.count.to_be_bytes());
+        bytes[40..].copy_from_slice(&self.root.0);
+        bytes
+    }
+
+    pub(super) fn hash(&self) -> Hash {
+        map_leaf(&self.encode())
     }
 }
 
 /// One slot of a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-enum PageSlot {
+pub(super) enum PageSlot {
     #[default]
     Empty,
     Leaf(Leaf),
     /// The root of a child page, which has two or more keys.
     Inner(Hash),
+}
+
+impl PageSlot {
+    fn subtree(self) -> Subtree {
+        match self {
+            Self::Empty => Subtree::Empty,
+            Self::Leaf(leaf) => Subtree::One(leaf.hash()),
+            Self::Inner(hash) => Subtree::Many(hash),
+        }
+    }
 }
 
 /// A subtree as its parent sees it.
@@ -68,14 +90,14 @@ impl Subtree {
 
 /// Sixteen slots, indexed by the next nibble of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-struct Page([PageSlot; SLOTS]);
+pub(super) struct Page(pub(super) [PageSlot; SLOTS]);
 
 const LEAF: u8 = 1;
 const INNER: u8 = 2;
 
 impl Page {
-    fn read(pending: &PendingRows, store: &impl Store, at: &[u8]) -> Result<Self, StoreFault> {
-        match pending.get(store, Table::KeyMap, at)? {
+    pub(super) fn read(store: &impl Store, at: &[u8]) -> Result<Self, StoreFault> {
+        match store.get(Table::KeyMap, at)? {
             None => Ok(Self::default()),
             Some(row) => Self::decode(&row).ok_or_else(|| Table::KeyMap.damaged(at)),
         }
@@ -107,16 +129,14 @@ impl Page {
         row.is_empty().then_some(page)
     }
 
-    fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let mut row = Vec::new();
         for (number, slot) in (0_u8..).zip(&self.0) {
             match slot {
                 PageSlot::Empty => (),
                 PageSlot::Leaf(leaf) => {
                     row.extend([number, LEAF]);
-                    row.extend(leaf.key.0);
-                    row.extend(leaf.count.to_be_bytes());
-                    row.extend(leaf.root.0);
+                    row.extend(leaf.encode());
                 }
                 PageSlot::Inner(hash) => {
                     row.extend([number, INNER]);
@@ -128,16 +148,18 @@ impl Page {
     }
 
     fn subtrees(&self) -> [Subtree; SLOTS] {
-        self.0.map(|slot| match slot {
-            PageSlot::Empty => Subtree::Empty,
-            PageSlot::Leaf(leaf) => Subtree::One(leaf.hash()),
-            PageSlot::Inner(hash) => Subtree::Many(hash),
-        })
+        self.0.map(PageSlot::subtree)
     }
 
     fn root(&self) -> Subtree {
         fold(&self.subtrees())
     }
+}
+
+/// Returns the root of the subtree that a run of slots forms.
+pub(super) fn root_of(slots: &[PageSlot]) -> Hash {
+    let subtrees: SmallVec<[_; SLOTS]> = slots.iter().map(|it| it.subtree()).collect();
+    fold(&subtrees).hash()
 }
 
 fn fold(subtrees: &[Subtree]) -> Subtree {
@@ -151,7 +173,7 @@ fn fold(subtrees: &[Subtree]) -> Subtree {
     }
 }
 
-fn half_byte(key: &Hash, depth: usize) -> usize {
+pub(super) fn half_byte(key: &Hash, depth: usize) -> usize {
     let byte = usize::from(key.0.get(depth / 2).copied().unwrap_or_default());
     if depth.is_multiple_of(2) {
         byte >> 4
@@ -161,102 +183,13 @@ fn half_byte(key: &Hash, depth: usize) -> usize {
 }
 
 /// Returns the row key of the page that holds `key` at `depth`.
-fn page_key(key: &Hash, depth: usize) -> Vec<u8> {
+pub(super) fn page_key(key: &Hash, depth: usize) -> Vec<u8> {
     let mut at = vec![u8::try_from(depth).unwrap_or(u8::MAX)];
     at.extend(key.0.iter().take(depth / 2));
     if !depth.is_multiple_of(2) {
         at.push(key.0.get(depth / 2).copied().unwrap_or_default() & 0xf0);
     }
     at
-}
-
-/// Upserts leaves into the map and returns its root. `leaves` must be sorted by key, without
-/// duplicates.
-pub(crate) fn update(
-    pending: &mut PendingRows,
-    store: &impl Store,
-    leaves: &[Leaf],
-) -> Result<Hash, StoreFault> {
-    let Some(first) = leaves.first() else {
-        return root(pending, store);
-    };
-    let page = Page::read(pending, store, &page_key(&first.key, 0))?;
-    Ok(update_page(pending, store, page, 0, leaves)?.hash())
-}
-
-/// Returns the current root of the map.
-pub(crate) fn root(pending: &PendingRows, store: &impl Store) -> Result<Hash, StoreFault> {
-    Ok(Page::read(pending, store, &page_key(&Hash::ZERO, 0))?
-        .root()
-        .hash())
-}
-
-/// Updates the page at `depth` that holds all of `leaves`, which must not be empty.
-fn update_page(
-    pending: &mut PendingRows,
-    store: &impl Store,
-    mut page: Page,
-    depth: usize,
-    leaves: &[Leaf],
-) -> Result<Subtree, StoreFault> {
-    let Some(first) = leaves.first() else {
-        return Ok(page.root());
-    };
-
-    for in_slot in
-        leaves.chunk_by(|one, other| half_byte(&one.key, depth) == half_byte(&other.key, depth))
-    {
-        let Some(leaf) = in_slot.first() else {
-            continue;
-        };
-        let Some(slot) = page.0.get_mut(half_byte(&leaf.key, depth)) else {
-            continue;
-        };
-
-        *slot = match (*slot, in_slot) {
-            (PageSlot::Empty, [one]) => PageSlot::Leaf(*one),
-            (PageSlot::Leaf(former), [one]) if former.key == one.key => PageSlot::Leaf(*one),
-            (PageSlot::Leaf(former), _) => below(
-                pending,
-                store,
-                Page::default(),
-                depth + 1,
-                &with(former, in_slot),
-            )?,
-            (PageSlot::Empty, _) => below(pending, store, Page::default(), depth + 1, in_slot)?,
-            (PageSlot::Inner(_), _) => {
-                let lower = Page::read(pending, store, &page_key(&leaf.key, depth + 1))?;
-                below(pending, store, lower, depth + 1, in_slot)?
-            }
-        };
-    }
-
-    pending.put(Table::KeyMap, &page_key(&first.key, depth), &page.encode());
-    Ok(page.root())
-}
-
-fn below(
-    pending: &mut PendingRows,
-    store: &impl Store,
-    page: Page,
-    depth: usize,
-    leaves: &[Leaf],
-) -> Result<PageSlot, StoreFault> {
-    // Keys with equal hashes are the same key, so distinct keys differ by the last nibble at the
-    // latest.
-    debug_assert!(depth < DEPTH_MAX, "two keys have the same hash");
-    Ok(PageSlot::Inner(
-        update_page(pending, store, page, depth, leaves)?.hash(),
-    ))
-}
-
-/// Returns `leaves` with one more, unless they have its key.
-fn with(former: Leaf, leaves: &[Leaf]) -> Vec<Leaf> {
-    let mut all = leaves.to_vec();
-    if let Err(at) = all.binary_search_by(|leaf| leaf.key.cmp(&former.key)) {
-        all.insert(at, former);
-    }
-    all
 }
 
 /// Returns the root of the stored map, if each page is the one that its parent names and each leaf
@@ -275,7 +208,7 @@ fn checked_page(
     depth: usize,
     accepts: &mut impl FnMut(&Leaf) -> Result<bool, StoreFault>,
 ) -> Result<Option<Subtree>, StoreFault> {
-    let page = Page::read(&PendingRows::default(), store, &page_key(&prefix, depth))?;
+    let page = Page::read(store, &page_key(&prefix, depth))?;
     for (nibble, slot) in (0_u8..).zip(&page.0) {
         let mut below = prefix;
         let Some(byte) = below.0.get_mut(depth / 2) else {
@@ -314,11 +247,10 @@ pub(crate) struct MapProof {
 
 /// Proves a key's presence or absence in the stored map.
 pub(crate) fn prove(store: &impl Store, key: &Hash) -> Result<MapProof, StoreFault> {
-    let pending = PendingRows::default();
     let mut path = Vec::new();
 
     for depth in 0..DEPTH_MAX {
-        let page = Page::read(&pending, store, &page_key(key, depth))?;
+        let page = Page::read(store, &page_key(key, depth))?;
         let subtrees = page.subtrees();
 
         // Descend the page's four levels, for as long as the key's side has two or more keys.
@@ -354,95 +286,7 @@ pub(crate) fn prove(store: &impl Store, key: &Hash) -> Result<MapProof, StoreFau
 
 #[cfg(test)]
 mod tests {
-    #![allow(
-        clippy::unwrap_used,
-        clippy::indexing_slicing,
-        clippy::cast_possible_truncation
-    )]
-    use std::collections::BTreeMap;
-
-    use proptest::prelude::*;
-
     use super::*;
-    use crate::storage::store::{Changes, MapStore};
-
-    /// The definition of section 17.1, over the leaves of one subtree.
-    fn naive(leaves: &[Leaf], depth: usize) -> Hash {
-        match leaves {
-            [] => Hash::ZERO,
-            [one] => one.hash(),
-            _ => {
-                let (left, right): (Vec<Leaf>, Vec<Leaf>) =
-                    leaves.iter().partition(|leaf| bit(&leaf.key, depth) == 0);
-                map_node(&naive(&left, depth + 1), &naive(&right, depth + 1))
-            }
-        }
-    }
-
-    fn bit(key: &Hash, depth: usize) -> u8 {
-        key.0[depth / 8] >> (7 - depth % 8) & 1
-    }
-
-    /// The fold of section 17.6: the root implied by `leaf` and the path.
-    fn folded(key: &Hash, leaf: Option<Leaf>, path: &[Hash]) -> Hash {
-        let begin = leaf.map_or(Hash::ZERO, |leaf| leaf.hash());
-        let depths = (0..path.len()).rev();
-        depths
-            .zip(path)
-            .fold(begin, |hash, (depth, sibling)| match bit(key, depth) {
-                0 => map_node(&hash, sibling),
-                _ => map_node(sibling, &hash),
-            })
-    }
-
-    /// Keys with shared prefixes of every length, and nibbles of every value.
-    fn key() -> impl Strategy<Value = Hash> {
-        let prefix = prop_oneof![
-            Just(0_u8),
-            Just(1),
-            Just(0x10),
-            Just(0xf0),
-            Just(0xff),
-            any::<u8>()
-        ];
-        (prop::collection::vec(prefix, 1..4), any::<u8>()).prop_map(|(prefix, last)| {
-            let mut key = [0x55; 32];
-            key[..prefix.len()].copy_from_slice(&prefix);
-            key[31] = last;
-            Hash(key)
-        })
-    }
-
-    proptest! {
-        #[test]
-        fn map_depends_only_on_its_leaves(groups in prop::collection::vec(prop::collection::vec((key(), 1..9_u64), 0..12), 1..8), absent in key()) {
-            let (mut store, mut model) = (MapStore::default(), BTreeMap::new());
-            for (number, group) in groups.into_iter().enumerate() {
-                let mut pending = PendingRows::default();
-                let fresh: BTreeMap<Hash, Leaf> =
-                    group.into_iter().map(|(key, count)| (key, Leaf { key, count, root: Hash([number as u8; 32]) })).collect();
-                model.extend(fresh.clone());
-                let all: Vec<Leaf> = model.values().copied().collect();
-                let made = update(&mut pending, &store, &fresh.into_values().collect::<Vec<_>>()).unwrap();
-                prop_assert_eq!(made, naive(&all, 0));
-                prop_assert_eq!(root(&pending, &store).unwrap(), made);
-                store.commit(Changes { rows: pending.take() });
-            }
-            let all: Vec<Leaf> = model.values().copied().collect();
-            let expected = naive(&all, 0);
-            for leaf in &all {
-                let proof = prove(&store, &leaf.key).unwrap();
-                prop_assert_eq!(proof.leaf, Some(*leaf));
-                prop_assert_eq!(folded(&leaf.key, proof.leaf, &proof.path), expected);
-            }
-            let proof = prove(&store, &absent).unwrap();
-            prop_assert_eq!(proof.leaf.is_some_and(|leaf| leaf.key == absent), model.contains_key(&absent));
-            prop_assert_eq!(folded(&absent, proof.leaf, &proof.path), expected);
-            if let Some(other) = proof.leaf {
-                prop_assert!((0..proof.path.len()).all(|depth| bit(&other.key, depth) == bit(&absent, depth)));
-            }
-        }
-    }
 
     #[test]
     fn non_canonical_row_is_damaged() {

@@ -255,7 +255,7 @@ mod tests {
                let position = || has_session.then(|| Position { tenant, session, position: three, continues: continues.clone() });
                let finding = |rule: &String| v1::Finding { rule_id: rule.clone(), severity: 2, kind: 1, containment_id: two };
                let decision = v1::Decision {
-    relations: Some(v1::Relations { new_identity: true, call_index: 7, ..Default::default() }),
+    relations: Some(v1::Relations { new_identity: true, call_index: 7, call_position: Some(0), ..Default::default() }),
                    verdict: 3,
                    findings: rules.iter().map(finding).collect(),
                    facts_digest: DIGEST.0.to_vec(),

@@ -1,11 +1,12 @@
-//! The cache that persists between applies: the last apply's writes, frequently read rows, and name
-//! digests.
+//! The cache that persists between applies: the last apply's writes, frequently read rows, a filter
+//! of the stored keys, and name digests.
 
 use std::any::Any;
 use std::sync::Arc;
 
 use foldhash::HashMap;
 
+use super::filter::KeyFilter;
 use crate::crypto::hash::Member;
 use crate::ids::EntryIndex;
 use crate::storage::prefixes;
@@ -27,6 +28,7 @@ pub(crate) struct RowCache {
     /// By the number of the table; none before the first apply.
     tables: Vec<Rows>,
     pub(super) names: NameDigestCache,
+    pub(super) filter: KeyFilter,
     /// An apply started and did not finish, so the cache may differ from the store.
     is_open: bool,
     /// It has every row that this entry or a later one wrote to a cached table.
@@ -118,6 +120,11 @@ impl RowCache {
             // In key order, a store's memtable inserts each row next to the previous one. This sort
             // exploits the runs in which most keys arrive.
             written.sort_by_key(|row_id| map.key(*row_id));
+        }
+
+        for (table, rows) in Table::ALL.into_iter().zip(&self.tables) {
+            rows.written()
+                .for_each(|(key, _)| self.filter.insert(table, key));
         }
         self.is_open = false;
     }

@@ -299,7 +299,7 @@ impl RebuiltState {
 
         while keys.size() < size {
             keys.advance(&*state, size)?;
-            state.write_own(keys.take_changes(None))?;
+            state.publish_index(&mut keys, None)?;
         }
         Ok(keys.root())
     }

@@ -104,8 +104,9 @@ impl BackupReader {
         thread::scope(|scope| {
             let (checks, due) = mpsc::sync_channel::<MapCheck>(1);
             let indexing = scope.spawn(move || {
+                let mut index = None;
                 due.into_iter()
-                    .try_for_each(|check| check.run(shared, keys))
+                    .try_for_each(|check| check.run(shared, keys, &mut index))
             });
 
             let applied = self

@@ -1,6 +1,8 @@
 mod counters;
+mod key_index;
 mod options;
 mod sweep;
+mod view;
 mod write_buffer;
 
 use std::{
@@ -10,21 +12,18 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use proofline_ledger::{
-    ChangeRef, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, limits::APPLY_VERSION,
-    listing, received_index,
+    ChangeRef, Changes, StoreFault, Table, limits::APPLY_VERSION, listing, received_index,
 };
 use proofline_ledger::{Sweep, WritableStore};
 use rocksdb::{
-    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, FlushOptions, IteratorMode, Options,
-    ReadOptions, WriteBatch, WriteOptions, checkpoint::Checkpoint,
+    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, FlushOptions, Options, ReadOptions,
+    WriteBatch, WriteOptions, checkpoint::Checkpoint,
 };
 use tokio::sync::watch;
 
 pub(crate) use self::counters::StateCounters;
-use self::{
-    sweep::swept,
-    write_buffer::{Layers, WriteBuffer},
-};
+pub use self::view::FrozenState;
+use self::{key_index::PublishedIndex, sweep::swept, write_buffer::WriteBuffer};
 use super::{
     AppliedPosition, StoreError,
     directory::Directory,
@@ -49,8 +48,6 @@ const ROW_FRAME_BYTES: usize = 12;
 const POSITION_BYTES: usize = 128;
 /// Sorts after every key of a table whose keys begin with a hash or a depth.
 const MAX_KEY: [u8; 64] = [u8::MAX; 64];
-
-type RawRow = (Box<[u8]>, Box<[u8]>);
 
 /// What the databases of one process share.
 #[derive(Clone, derive_more::Debug)]
@@ -98,8 +95,7 @@ pub struct StateDb {
     db: DB,
     unlogged: WriteOptions,
     write_buffer: WriteBuffer,
-    /// Rows of the node-local tables.
-    index_buffer: WriteBuffer,
+    index: PublishedIndex,
     counters: Arc<StateCounters>,
     /// Readers never see it change: the next log gets another database.
     successor: Option<Successor>,
@@ -165,7 +161,7 @@ impl StateDb {
             db,
             unlogged,
             write_buffer: WriteBuffer::default(),
-            index_buffer: WriteBuffer::default(),
+            index: PublishedIndex::default(),
             counters: Arc::clone(&caches.counters),
             successor: None,
             sweep,
@@ -231,17 +227,16 @@ impl StateDb {
         applied: &LogId,
         membership: Option<&StoredMembership>,
     ) -> Result<(), StoreError> {
-        if membership.is_none() && WriteBuffer::accepts(rows.clone()) {
-            return self.buffer_rows(rows, applied);
-        }
+        let Some(membership) = membership else {
+            return self.buffer_rows(rows, Some(*applied));
+        };
+        let row = serde_json::to_vec(membership)
+            .map_err(|_| StoreError::PositionDamaged { what: "membership" })?;
+
         let mut batch = self.batch_of(rows)?;
         let family = self.family(POSITION)?;
         batch.put_cf(family, APPLIED, encode_applied(applied));
-        if let Some(membership) = membership {
-            let row = serde_json::to_vec(membership)
-                .map_err(|_| StoreError::PositionDamaged { what: "membership" })?;
-            batch.put_cf(family, MEMBERSHIP, row);
-        }
+        batch.put_cf(family, MEMBERSHIP, row);
         self.write_batch(batch)
     }
 
@@ -257,7 +252,7 @@ impl StateDb {
                 .all(|row| Table::OF_ONE_NODE.contains(&row.table)),
             "what is replicated is written by apply"
         );
-        self.buffer_index_rows(changes.iter())
+        self.buffer_rows(changes.iter(), None)
     }
 
     /// Clears the node-local tables.
@@ -276,8 +271,9 @@ impl StateDb {
     }
 
     /// Clears tables, as [`Self::forget_own`] does.
-    pub(crate) fn forget(&self, tables: &[Table]) -> Result<(), StoreError> {
+    fn forget(&self, tables: &[Table]) -> Result<(), StoreError> {
         self.drain_all()?;
+        self.index.clear();
 
         let mut batch = WriteBatch::default();
         for table in tables {
@@ -336,19 +332,6 @@ impl StateDb {
             }
         }
         Ok(batch)
-    }
-
-    /// Returns a point-in-time view of the state.
-    pub fn frozen(&self) -> FrozenState<'_> {
-        // Under the locks, so that the database is not ahead of the layers.
-        let index_layers = self.index_buffer.layers();
-        let layers = self.write_buffer.layers();
-        FrozenState {
-            state: self,
-            snapshot: self.db.snapshot(),
-            layers: layers.clone(),
-            index_layers: index_layers.clone(),
-        }
     }
 
     /// Returns how far the Raft log was applied.
@@ -417,106 +400,6 @@ impl StateDb {
         });
         fault
     }
-
-    fn collect(
-        &self,
-        table: Table,
-        rows: impl Iterator<Item = Result<RawRow, rocksdb::Error>>,
-    ) -> Result<Vec<Row>, StoreFault> {
-        rows.map(|row| {
-            let (key, value) = row.map_err(|error| self.unreadable(table, error))?;
-            Ok(Row {
-                key: key.into_vec(),
-                value: value.into_vec(),
-            })
-        })
-        .collect()
-    }
-}
-
-/// A point-in-time view of the state: later writes are not visible.
-pub struct FrozenState<'a> {
-    state: &'a StateDb,
-    snapshot: rocksdb::Snapshot<'a>,
-    layers: Layers,
-    index_layers: Layers,
-}
-
-impl FrozenState<'_> {
-    fn layers_of(&self, table: Table) -> &Layers {
-        if Table::OF_ONE_NODE.contains(&table) {
-            &self.index_layers
-        } else {
-            &self.layers
-        }
-    }
-}
-
-impl Store for FrozenState<'_> {
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
-        if let Some(row) = self.layers_of(table).row(table, key) {
-            return Ok(row);
-        }
-        self.state.counters.lookups.count(table);
-        self.snapshot
-            .get_cf(self.state.table(table)?, key)
-            .map_err(|error| self.state.unreadable(table, error))
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        range: KeyRange<'_>,
-        direction: Direction,
-        limit: usize,
-    ) -> Result<Vec<Row>, StoreFault> {
-        let Some((reading, mode)) = reading(range, direction) else {
-            return Ok(Vec::new());
-        };
-        let below = |limit| {
-            self.state.collect(
-                table,
-                self.snapshot
-                    .iterator_cf_opt(self.state.table(table)?, reading, mode)
-                    .take(limit),
-            )
-        };
-        self.layers_of(table)
-            .scan(table, range, direction, limit, below)
-    }
-}
-
-impl Store for StateDb {
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
-        if let Some(row) = self.buffer_of(table).layers().row(table, key) {
-            return Ok(row);
-        }
-        self.counters.lookups.count(table);
-        self.db
-            .get_cf(self.table(table)?, key)
-            .map_err(|error| self.unreadable(table, error))
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        range: KeyRange<'_>,
-        direction: Direction,
-        limit: usize,
-    ) -> Result<Vec<Row>, StoreFault> {
-        if self.buffer_of(table).layers().have_rows_of(table) {
-            return self.frozen().scan(table, range, direction, limit);
-        }
-        let Some((reading, mode)) = reading(range, direction) else {
-            return Ok(Vec::new());
-        };
-        self.collect(
-            table,
-            self.db
-                .iterator_cf_opt(self.table(table)?, reading, mode)
-                .take(limit),
-        )
-    }
 }
 
 /// Only for a database that has no readers yet. Nothing is durable before a flush.
@@ -554,21 +437,6 @@ fn fault(table: Table, error: &StoreError) -> StoreFault {
         table,
         reason: error.to_string(),
     }
-}
-
-/// Returns the iterator options for a range; `None` when it is empty.
-fn reading(
-    range: KeyRange<'_>,
-    direction: Direction,
-) -> Option<(ReadOptions, IteratorMode<'static>)> {
-    let mut reading = ReadOptions::default();
-    reading.set_iterate_lower_bound(range.from);
-    reading.set_iterate_upper_bound(range.to);
-    let mode = match direction {
-        Direction::Ascending => IteratorMode::Start,
-        Direction::Descending => IteratorMode::End,
-    };
-    (range.from < range.to).then_some((reading, mode))
 }
 
 /// Reads how far the state in the database directory `path` was applied, without opening it for

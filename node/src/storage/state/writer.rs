@@ -5,7 +5,7 @@ use proofline_proto::feature::Feature;
 
 use super::{
     SnapshotFiles, StateDb, StateStore, StoreError, StoredSnapshot, directory::Directory,
-    pointer::StatePointer,
+    drainer::Drainer, pointer::StatePointer,
 };
 use crate::raft_types::{LogId, SnapshotMeta, StoredMembership};
 
@@ -15,11 +15,22 @@ use crate::raft_types::{LogId, SnapshotMeta, StoredMembership};
 pub struct StateWriter {
     store: StateStore,
     pointer: StatePointer,
+    drainer: Drainer,
 }
 
 impl StateWriter {
-    pub(super) fn new(store: StateStore, pointer: StatePointer) -> Self {
-        Self { store, pointer }
+    pub(super) fn new(store: StateStore, pointer: StatePointer) -> Result<Self, StoreError> {
+        let drainer =
+            Drainer::start(Arc::clone(&store.current)).map_err(|source| StoreError::File {
+                action: "starting the thread that writes",
+                path: store.root.clone(),
+                source,
+            })?;
+        Ok(Self {
+            store,
+            pointer,
+            drainer,
+        })
     }
 
     /// Returns the state that is written now.
@@ -36,7 +47,12 @@ impl StateWriter {
         applied: &LogId,
         membership: Option<&StoredMembership>,
     ) -> Result<(), StoreError> {
-        self.store.view().commit(rows, applied, membership)
+        let state = self.store.view();
+        state.commit(rows, applied, membership)?;
+        if state.is_buffer_due() {
+            self.drainer.wake();
+        }
+        Ok(())
     }
 
     /// Records the apply version under which the state is written from now on.

@@ -9,7 +9,9 @@ use crate::completeness::entry_keys::EntryKeys;
 use crate::completeness::key::EntryKey;
 use crate::entry::LogEntry;
 
-/// The outcomes of a session's calls share a key for each run of this many entries.
+/// The outcomes of a session's calls share a key for each run of this many positions in it.
+const POSITION_BLOCK: u64 = 64;
+/// For calls without a stated position, the run is of the log's entries.
 const OUTCOME_BLOCK: u64 = 256;
 
 /// A key that many events share.
@@ -324,9 +326,13 @@ pub fn link_keys(entry: &LogEntry) -> BTreeSet<EntryKey> {
             },
         ))
     }));
-    keys.extend(
-        (relations.call_index != 0).then(|| outcomes_key(&links.session, relations.call_index)),
-    );
+    keys.extend((relations.call_index != 0).then(|| {
+        outcomes_key(
+            &links.session,
+            relations.call_index,
+            relations.call_position,
+        )
+    }));
     keys.extend(
         (relations.writer_index != 0)
             .then(|| readers_key(&event.tenant_id, relations.writer_index)),
@@ -347,11 +353,16 @@ pub(super) fn link_key(name: &str, key: &EntryKey) -> EntryKey {
     }
 }
 
-pub(super) fn outcomes_key(session: &EntryKey, first_report: u64) -> EntryKey {
-    link_key(
-        &format!("outcomes {}", first_report / OUTCOME_BLOCK),
-        session,
-    )
+pub(super) fn outcomes_key(
+    session: &EntryKey,
+    first_report: u64,
+    position: Option<u64>,
+) -> EntryKey {
+    let name = match position {
+        Some(position) => format!("ends {}", position / POSITION_BLOCK),
+        None => format!("outcomes {}", first_report / OUTCOME_BLOCK),
+    };
+    link_key(&name, session)
 }
 
 pub(super) fn readers_key(tenant: &str, write: u64) -> EntryKey {

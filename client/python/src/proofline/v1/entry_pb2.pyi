@@ -552,7 +552,7 @@ class Decision(_message.Message):
     def __init__(self, verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., findings: _Optional[_Iterable[_Union[Finding, _Mapping]]] = ..., facts_digest: _Optional[bytes] = ..., rule_set_digest: _Optional[bytes] = ..., action_digest: _Optional[bytes] = ..., same_call_as: _Optional[int] = ..., purpose_id: _Optional[str] = ..., credential_id: _Optional[str] = ..., token: _Optional[_Union[TokenGrant, _Mapping]] = ..., relations: _Optional[_Union[Relations, _Mapping]] = ..., exceptions_digest: _Optional[bytes] = ...) -> None: ...
 
 class Relations(_message.Message):
-    __slots__ = ("new_identity", "spawned_by", "call_index", "result", "approval_index", "by_scope", "exceeded", "exceeded_purpose_id", "writer_index", "writer_session_id", "lifts_hold", "handed_off_by")
+    __slots__ = ("new_identity", "spawned_by", "call_index", "result", "approval_index", "by_scope", "exceeded", "exceeded_purpose_id", "writer_index", "writer_session_id", "lifts_hold", "handed_off_by", "call_position")
     NEW_IDENTITY_FIELD_NUMBER: _ClassVar[int]
     SPAWNED_BY_FIELD_NUMBER: _ClassVar[int]
     CALL_INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -565,6 +565,7 @@ class Relations(_message.Message):
     WRITER_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     LIFTS_HOLD_FIELD_NUMBER: _ClassVar[int]
     HANDED_OFF_BY_FIELD_NUMBER: _ClassVar[int]
+    CALL_POSITION_FIELD_NUMBER: _ClassVar[int]
     new_identity: bool
     spawned_by: str
     call_index: int
@@ -577,7 +578,8 @@ class Relations(_message.Message):
     writer_session_id: str
     lifts_hold: bool
     handed_off_by: str
-    def __init__(self, new_identity: bool = ..., spawned_by: _Optional[str] = ..., call_index: _Optional[int] = ..., result: _Optional[_Union[CallResult, str]] = ..., approval_index: _Optional[int] = ..., by_scope: bool = ..., exceeded: _Optional[_Union[ExceededLimit, str]] = ..., exceeded_purpose_id: _Optional[str] = ..., writer_index: _Optional[int] = ..., writer_session_id: _Optional[str] = ..., lifts_hold: bool = ..., handed_off_by: _Optional[str] = ...) -> None: ...
+    call_position: int
+    def __init__(self, new_identity: bool = ..., spawned_by: _Optional[str] = ..., call_index: _Optional[int] = ..., result: _Optional[_Union[CallResult, str]] = ..., approval_index: _Optional[int] = ..., by_scope: bool = ..., exceeded: _Optional[_Union[ExceededLimit, str]] = ..., exceeded_purpose_id: _Optional[str] = ..., writer_index: _Optional[int] = ..., writer_session_id: _Optional[str] = ..., lifts_hold: bool = ..., handed_off_by: _Optional[str] = ..., call_position: _Optional[int] = ...) -> None: ...
 
 class TokenGrant(_message.Message):
     __slots__ = ("refusal", "token_id", "index", "issued_unix_ns", "expires_unix_ns", "purpose_id")

@@ -1,31 +1,31 @@
-//! A write buffer that batches the rows of small groups before they go into the database.
+//! The applied rows that are not in the database yet.
 //!
-//! A single event changes ten rows, mostly at scattered keys, and each costs RocksDB a search
-//! through cold memory. Buffered, repeated changes to a row are written once, and rows are written
-//! in key order. Nothing is at risk: the state is never durable before a flush, and every flush or
-//! other write [drains](StateDb::drain_buffer) the buffer first.
-//!
-//! The key index has a second, larger buffer: each commitment rewrites the same heads and pages.
-//! What a crash loses of it is rebuilt from the entries.
+//! Nothing is at risk: the state is never durable before a flush, and every flush or other write
+//! [drains](StateDb::drain_buffer) the buffer first. Usually [a thread](crate::storage::state::drainer)
+//! does that, so that apply does not wait.
 //!
 //! Invariant: a reader never waits for a write, which RocksDB may stall for long. It overlays the
 //! buffered rows on the database's.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use parking_lot::{Mutex, MutexGuard};
-use proofline_ledger::{ChangeRef, Direction, KeyRange, Row, RowMap, StoreFault, Table};
+use proofline_ledger::{ChangeRef, Direction, KeyRange, Row, RowBuffer, StoreFault, Table};
 use rocksdb::DB;
 
 use super::{APPLIED, POSITION, StateDb, StoreError, encode_applied};
 use crate::raft_types::LogId;
 
-/// The buffer is drained at this many bytes or layers.
-const BYTES_MAX: usize = 2 << 20;
-const INDEX_BYTES_MAX: usize = 48 << 20;
+/// The buffer is due at this many layers, or at [`RowBuffer::BYTES_MAX`].
 const LAYERS_MAX: usize = 8;
-/// A group with this many rows gains nothing from buffering.
-const GROUP_ROWS_MAX: usize = 1_024;
+/// At so many times as much, whoever adds rows drains it.
+const BACKLOG_FACTOR: usize = 3;
 
 /// What was applied and may not be in the database yet.
 #[derive(Debug, Default)]
@@ -34,54 +34,21 @@ pub(super) struct WriteBuffer {
     layers: Mutex<Layers>,
     /// Held while layers are written, so that they go in order.
     writing: Mutex<()>,
-    /// The cleared maps of a written layer, reused for the next one: new ones would grow page by
-    /// page.
-    spare: Mutex<Option<Box<Tables>>>,
+    /// The cleared rows of a written layer, reused for the next one: new ones would grow page by page.
+    spare: Mutex<Option<RowBuffer>>,
+    /// The last drain failed, so the next apply must find out why.
+    has_failed: AtomicBool,
 }
 
 /// Oldest first. A clone never changes: once the newest layer is shared, apply starts another.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Layers(Vec<Arc<Layer>>);
 
-type Tables = [RowMap; Table::ALL.len()];
-
-/// The rows of consecutive Raft entries. `None` is a row that was removed.
+/// The rows of consecutive Raft entries, and of the node's own tables.
 #[derive(Debug)]
 struct Layer {
-    tables: Box<Tables>,
-    /// `None` in the buffer of the key index.
+    rows: RowBuffer,
     applied: Option<LogId>,
-}
-
-#[allow(clippy::indexing_slicing, reason = "there is one place for each table")]
-impl Layer {
-    fn table(&self, table: Table) -> &RowMap {
-        &self.tables[table as usize]
-    }
-
-    fn add<'a>(&mut self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: Option<LogId>) {
-        for (table, key, value) in rows {
-            self.tables[table as usize].insert(key, value);
-        }
-        self.applied = applied;
-    }
-
-    fn bytes(&self) -> usize {
-        self.tables.iter().map(RowMap::bytes).sum()
-    }
-
-    fn sorted(&self) -> impl Iterator<Item = ChangeRef<'_>> {
-        Table::ALL.into_iter().flat_map(|table| {
-            let mut rows: Vec<_> = self
-                .table(table)
-                .iter()
-                .map(|(key, value)| (table, key, value))
-                .collect();
-            // This sort exploits the run that each group's rows form.
-            rows.sort_by_key(|(_, key, _)| *key);
-            rows
-        })
-    }
 }
 
 impl Layers {
@@ -90,12 +57,8 @@ impl Layers {
         self.0
             .iter()
             .rev()
-            .find_map(|layer| layer.table(table).get(key))
+            .find_map(|layer| layer.rows.table(table).get(key))
             .map(|value| value.map(<[u8]>::to_vec))
-    }
-
-    pub(super) fn have_rows_of(&self, table: Table) -> bool {
-        self.0.iter().any(|layer| !layer.table(table).is_empty())
     }
 
     /// Scans the layers overlaid on a database. `below` scans the given number of rows from the
@@ -108,10 +71,8 @@ impl Layers {
         limit: usize,
         below: impl FnOnce(usize) -> Result<Vec<Row>, StoreFault>,
     ) -> Result<Vec<Row>, StoreFault> {
-        let rows = self.0.iter().flat_map(|layer| layer.table(table).iter());
-        let above: Vec<_> = rows
-            .filter(|(key, _)| (range.from..range.to).contains(key))
-            .collect();
+        let tables = self.0.iter().map(|layer| layer.rows.table(table));
+        let above = Vec::from_iter(tables.flat_map(|rows| rows.range(range)));
 
         // Each removal may hide one of the database's rows.
         let removals = above.iter().filter(|(_, value)| value.is_none()).count();
@@ -145,64 +106,43 @@ impl Layers {
 
     /// Returns the last Raft entry among them.
     pub(super) fn applied(&self) -> Option<LogId> {
-        self.0.last()?.applied
+        self.0.iter().rev().find_map(|layer| layer.applied)
     }
 
-    fn add<'a>(
-        &mut self,
-        rows: impl Iterator<Item = ChangeRef<'a>>,
-        applied: Option<LogId>,
-        new_tables: impl FnOnce() -> Box<Tables>,
-    ) {
-        if let Some(newest) = self.0.last_mut().and_then(Arc::get_mut) {
-            return newest.add(rows, applied);
-        }
-        let mut layer = Layer {
-            tables: new_tables(),
-            applied,
-        };
-        layer.add(rows, applied);
-        self.0.push(Arc::new(layer));
-    }
-
-    fn are_due(&self, bytes_max: usize) -> bool {
-        self.0.len() >= LAYERS_MAX
-            || self.0.iter().map(|layer| layer.bytes()).sum::<usize>() >= bytes_max
+    fn exceed(&self, factor: usize) -> bool {
+        let bytes: usize = self.0.iter().map(|layer| layer.rows.bytes()).sum();
+        self.0.len() >= factor * LAYERS_MAX || bytes >= factor * RowBuffer::BYTES_MAX
     }
 }
 
 impl WriteBuffer {
-    pub(super) fn accepts<'a>(rows: impl Iterator<Item = ChangeRef<'a>>) -> bool {
-        rows.count() < GROUP_ROWS_MAX
-    }
-
     pub(super) fn layers(&self) -> MutexGuard<'_, Layers> {
         self.layers.lock()
     }
 
-    /// Returns whether the buffer must now be drained.
-    fn add<'a>(
-        &self,
-        rows: impl Iterator<Item = ChangeRef<'a>>,
-        applied: Option<LogId>,
-        bytes_max: usize,
-    ) -> bool {
+    /// Returns whether the buffer must be drained at once.
+    fn add<'a>(&self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: Option<LogId>) -> bool {
         let mut layers = self.layers();
-        layers.add(rows, applied, || self.spare_tables());
-        layers.are_due(bytes_max)
-    }
-
-    fn spare_tables(&self) -> Box<Tables> {
-        let spare = self.spare.lock().take();
-        spare.unwrap_or_else(|| Box::new(std::array::from_fn(|_| RowMap::default())))
+        if let Some(newest) = layers.0.last_mut().and_then(Arc::get_mut) {
+            newest.rows.add(rows);
+            newest.applied = applied.or(newest.applied);
+        } else {
+            let mut buffer = self.spare.lock().take().unwrap_or_default();
+            buffer.add(rows);
+            layers.0.push(Arc::new(Layer {
+                rows: buffer,
+                applied,
+            }));
+        }
+        layers.exceed(BACKLOG_FACTOR) || self.has_failed.load(Ordering::Relaxed)
     }
 
     /// Removes a written layer, and keeps its allocation unless a reader still holds it.
     fn retire(&self, layer: Arc<Layer>) {
         self.layers().0.retain(|other| !Arc::ptr_eq(other, &layer));
-        if let Some(Layer { mut tables, .. }) = Arc::into_inner(layer) {
-            tables.iter_mut().for_each(RowMap::clear);
-            *self.spare.lock() = Some(tables);
+        if let Some(Layer { mut rows, .. }) = Arc::into_inner(layer) {
+            rows.clear();
+            *self.spare.lock() = Some(rows);
         }
     }
 }
@@ -212,56 +152,35 @@ impl StateDb {
     pub(super) fn buffer_rows<'a>(
         &self,
         rows: impl Iterator<Item = ChangeRef<'a>>,
-        applied: &LogId,
+        applied: Option<LogId>,
     ) -> Result<(), StoreError> {
-        if self.write_buffer.add(rows, Some(*applied), BYTES_MAX) {
+        if self.write_buffer.add(rows, applied) {
             self.drain_buffer()?;
         }
         Ok(())
     }
 
-    /// On return: readers see the rows.
-    pub(super) fn buffer_index_rows<'a>(
-        &self,
-        rows: impl Iterator<Item = ChangeRef<'a>>,
-    ) -> Result<(), StoreError> {
-        if self.index_buffer.add(rows, None, INDEX_BYTES_MAX) {
-            self.drain_all()?;
-        }
-        Ok(())
+    pub(super) fn has_buffered(&self, table: Table) -> bool {
+        let Layers(layers) = &*self.write_buffer.layers();
+        layers
+            .iter()
+            .any(|layer| !layer.rows.table(table).is_empty())
     }
 
-    pub(super) fn buffer_of(&self, table: Table) -> &WriteBuffer {
-        if Table::OF_ONE_NODE.contains(&table) {
-            &self.index_buffer
-        } else {
-            &self.write_buffer
-        }
+    /// Returns whether enough rows are buffered for one write.
+    pub(in crate::storage::state) fn is_buffer_due(&self) -> bool {
+        self.write_buffer.layers().exceed(1)
     }
 
-    /// Drains the buffer of applied rows, and returns the database with everything applied so far.
-    pub(super) fn drain_buffer(&self) -> Result<&DB, StoreError> {
-        self.drain(&self.write_buffer, || Ok(()))
-    }
-
-    /// Drains the buffer of the key index too. Its rows follow the entries that they refer to.
-    pub(crate) fn drain_all(&self) -> Result<&DB, StoreError> {
-        self.drain(&self.index_buffer, || self.drain_buffer().map(drop))
-    }
-
-    /// Writes what a buffer holds now, after `first`. A layer stays until it is written, even after
-    /// a failure.
-    fn drain(
-        &self,
-        buffer: &WriteBuffer,
-        first: impl FnOnce() -> Result<(), StoreError>,
-    ) -> Result<&DB, StoreError> {
+    /// Writes what the buffer holds now, and returns the database with everything applied so far. A
+    /// layer stays until it is written, even after a failure.
+    pub(in crate::storage::state) fn drain_buffer(&self) -> Result<&DB, StoreError> {
+        let buffer = &self.write_buffer;
         let _turn = buffer.writing.lock();
         let Layers(due) = buffer.layers().clone();
-        first()?;
 
-        for layer in due {
-            let mut batch = self.batch(layer.sorted(), layer.bytes())?;
+        let drained = due.into_iter().try_for_each(|layer| {
+            let mut batch = self.batch(layer.rows.sorted(), layer.rows.bytes())?;
             if let Some(applied) = &layer.applied {
                 batch.put_cf(self.family(POSITION)?, APPLIED, encode_applied(applied));
             }
@@ -269,8 +188,10 @@ impl StateDb {
                 .write_opt(batch, &self.unlogged)
                 .map_err(|error| StoreError::database("writing", error))?;
             buffer.retire(layer);
-        }
-        Ok(&self.db)
+            Ok(())
+        });
+        buffer.has_failed.store(drained.is_err(), Ordering::Relaxed);
+        drained.map(|()| &self.db)
     }
 }
 

@@ -8,7 +8,7 @@ use prost::bytes::Bytes;
 
 use crate::completeness::answer::VerifiedPage;
 use crate::completeness::key::EntryKey;
-use crate::completeness::links::{EventLinks, Key, KeyInterner};
+use crate::completeness::links::{CallPart, EventLinks, Key, KeyInterner};
 use crate::completeness::page_entries::AnswerEntry;
 use crate::entry::{LogEntry, continued_by};
 use crate::hash::{LogHash, TreeHash};
@@ -28,6 +28,8 @@ pub struct ProvenLists {
     links_from: Option<u64>,
     /// The first entry of each session that the pages have it of.
     beginnings: BTreeMap<Key, u64>,
+    /// The positions that reports have stated, by the first report of their call.
+    call_positions: BTreeMap<u64, u64>,
     /// The size of each log that ended in a loss.
     pub(super) losses: BTreeSet<u64>,
     /// Those of them beyond which a checkpoint shows entries.
@@ -168,6 +170,10 @@ impl ProvenLists {
         first.map_or(0, |index| logs::log_of(*index))
     }
 
+    pub(super) fn call_position(&self, first_report: u64) -> Option<u64> {
+        self.call_positions.get(&first_report).copied()
+    }
+
     pub(super) fn event(&self, index: u64) -> Option<&EventLinks> {
         self.links.get(&index)?.as_ref()
     }
@@ -186,6 +192,13 @@ impl ProvenLists {
             .filter(|_| is_first_in_log && continued_by(exact).is_none())
         {
             self.beginnings.insert(Key::clone(&links.session), index);
+        }
+
+        if let Some(CallPart::Report { first, .. }) = links.as_ref().and_then(|it| it.call.as_ref())
+        {
+            let relations = entry.decision.as_ref().and_then(|it| it.relations.as_ref());
+            let position = relations.and_then(|it| it.call_position);
+            self.call_positions.extend(position.map(|it| (*first, it)));
         }
 
         self.links.insert(index, links);

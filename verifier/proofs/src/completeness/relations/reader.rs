@@ -74,7 +74,8 @@ impl<'a> ListReader<'a> {
     }
 
     /// Returns the outcomes in a window of some calls of one session. `calls` has the event id of
-    /// each report, with the first report of its call.
+    /// each report, with the first report of its call. From apply version 7, the lists must have a
+    /// report of each call: it names the key of the outcomes.
     pub fn outcomes(
         &mut self,
         session: &EntryKey,
@@ -139,7 +140,7 @@ impl<'a> ListReader<'a> {
         let links_from = self.lists.links_from();
         let keys: BTreeSet<_> = firsts
             .iter()
-            .map(|first| outcomes_key(session, *first))
+            .map(|first| outcomes_key(session, *first, self.lists.call_position(*first)))
             .collect();
         let mut found: BTreeSet<_> = self.lists.indexes(session, window.clone()).collect();
 
