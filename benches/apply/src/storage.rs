@@ -159,18 +159,26 @@ impl Store for Rows {
         direction: Direction,
         limit: usize,
     ) -> Result<Vec<Row>, StoreFault> {
-        // A node would merge them. Only a filter that is being built scans here.
-        if self
-            .buffer
-            .borrow()
-            .table(table)
-            .range(range)
-            .next()
-            .is_some()
-        {
-            self.drain().map_err(|error| unreadable(table, error))?;
-        }
+        let below = |limit| self.scan_database(table, range, direction, limit);
+        RowBuffer::scan(
+            [&*self.buffer.borrow()],
+            table,
+            range,
+            direction,
+            limit,
+            below,
+        )
+    }
+}
 
+impl Rows {
+    fn scan_database(
+        &self,
+        table: Table,
+        range: KeyRange<'_>,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<Row>, StoreFault> {
         let mut bounds = ReadOptions::default();
         bounds.set_iterate_range(range.from..range.to.max(range.from));
         let start = match direction {

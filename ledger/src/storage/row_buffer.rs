@@ -3,8 +3,10 @@
 //! An event changes ten rows, mostly at scattered keys, and each costs RocksDB a search through cold
 //! memory. Buffered, repeated changes to a row are written once, and rows are written in key order.
 
+use std::collections::BTreeMap;
+
 use crate::storage::row_map::RowMap;
-use crate::storage::store::{ChangeRef, Table};
+use crate::storage::store::{ChangeRef, Direction, KeyRange, Row, StoreFault, Table};
 
 /// The newest form of each row. `None` is a row that was removed.
 #[derive(Debug)]
@@ -55,6 +57,52 @@ impl RowBuffer {
         });
         rows.filter(move |(table, key, value)| {
             !(*table == Table::Unresolved && value.is_none() && was_never_stored(key))
+        })
+    }
+
+    /// Scans buffers, the oldest first, overlaid on a database. `below` scans the given number of rows
+    /// from that.
+    ///
+    /// # Errors
+    /// Those of `below`.
+    pub fn scan<'a>(
+        buffers: impl IntoIterator<Item = &'a Self>,
+        table: Table,
+        range: KeyRange<'_>,
+        direction: Direction,
+        limit: usize,
+        below: impl FnOnce(usize) -> Result<Vec<Row>, StoreFault>,
+    ) -> Result<Vec<Row>, StoreFault> {
+        let tables = buffers.into_iter().map(|buffer| buffer.table(table));
+        let above = Vec::from_iter(tables.flat_map(|rows| rows.range(range)));
+
+        // Each removal may hide one of the database's rows.
+        let removals = above.iter().filter(|(_, value)| value.is_none()).count();
+        let below = below(limit.saturating_add(removals))?;
+        if above.is_empty() {
+            return Ok(below);
+        }
+
+        let mut merged: BTreeMap<&[u8], Option<&[u8]>> = below
+            .iter()
+            .map(|row| (&row.key[..], Some(&row.value[..])))
+            .collect();
+        merged.extend(above);
+
+        let row = |(key, value): (&[u8], Option<&[u8]>)| {
+            Some(Row {
+                value: value?.to_vec(),
+                key: key.to_vec(),
+            })
+        };
+        Ok(match direction {
+            Direction::Ascending => merged.into_iter().filter_map(row).take(limit).collect(),
+            Direction::Descending => merged
+                .into_iter()
+                .rev()
+                .filter_map(row)
+                .take(limit)
+                .collect(),
         })
     }
 

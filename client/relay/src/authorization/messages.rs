@@ -27,6 +27,7 @@ fn answer(id: &str, verdict: Verdict, message: String) -> AuthorizationResponse 
         sign_in: None,
         approval: None,
         grant: None,
+        approvers: None,
         confirm: None,
         awaits_confirmation: false,
         token: None,
@@ -255,18 +256,13 @@ pub(super) fn approval_needed(
     quorums.sort_by(|a, b| (&a.group, b.count).cmp(&(&b.group, a.count)));
     quorums.dedup_by(|next, first| next.group == first.group);
 
-    // The tenant's options name a responder.
-    let (approvers, grant) = if quorums.is_empty() {
-        (
-            "a responder can".to_owned(),
-            grant_command(index, tenant, &tenant.grant_options),
-        )
-    } else {
-        (
-            format!("in all, {} must", v1::ApproverQuorum::describe(&quorums)),
-            grant_command(index, tenant, &[]),
-        )
+    let approvers = (!quorums.is_empty()).then(|| v1::ApproverQuorum::describe(&quorums));
+    let (who, options) = match &approvers {
+        Some(approvers) => (format!("in all, {approvers} must"), &[][..]),
+        // The tenant's options name a responder.
+        None => ("a responder can".to_owned(), &tenant.grant_options[..]),
     };
+    let grant = grant_command(index, tenant, options);
     let has_page =
         !tenant.console.is_empty() && set.is_some_and(|set| may_be_confirmed(decision, set));
     let page = || {
@@ -278,10 +274,11 @@ pub(super) fn approval_needed(
     };
 
     AuthorizationResponse {
-        message: format!("{needs}; {approvers} grant it with `{grant}`. Then repeat the call"),
+        message: format!("{needs}; {who} grant it with `{grant}`. Then repeat the call"),
         wait: Some(format!("/v1/ask/{id}?wait_s=60")),
         approval: Some(index.to_string()),
         grant: Some(grant),
+        approvers,
         confirm: has_page.then(page),
         ..held
     }

@@ -40,6 +40,9 @@ pub(crate) struct AuthorizationResponse {
     /// The command with which a responder approves the call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) grant: Option<String>,
+    /// Who must grant it in all, if its rules name groups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) approvers: Option<String>,
     /// The page on which the person that the call is made for can confirm it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) confirm: Option<String>,
@@ -92,12 +95,13 @@ impl AuthorizationResponse {
         };
         let grant = self.grant.clone().unwrap_or_else(plain);
 
-        match &self.confirm {
-            Some(page) => format!(
+        match (&self.approvers, &self.confirm) {
+            (Some(approvers), _) => format!("In all, {approvers} must grant it with `{grant}`."),
+            (None, Some(page)) => format!(
                 "The person you work for can confirm it at {page} or an approver can grant it with \
                  `{grant}`."
             ),
-            None => format!("An approver can grant it with `{grant}`."),
+            (None, None) => format!("An approver can grant it with `{grant}`."),
         }
     }
 }

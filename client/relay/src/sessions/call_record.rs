@@ -79,6 +79,7 @@ impl CallRecord {
             outcome: None,
             result: None,
             grant: None,
+            approvers: None,
         })
     }
 

@@ -19,9 +19,10 @@ const GROWTH: usize = 8;
 /// With so many, about 1 % of the absent keys pass.
 const KEYS_PER_WORD: usize = 5;
 const BITS_PER_KEY: u32 = 5;
-/// A page of stored keys is read after so many lookups, so an idle ledger reads none.
-const LOOKUPS_PER_PAGE: usize = 32;
-const PAGE_ROWS: usize = 512;
+/// Each lookup that it could not answer pays for so many stored keys, so an idle ledger reads none.
+const ROWS_PER_LOOKUP: usize = 16;
+const PAGE_ROWS_MIN: usize = 512;
+const PAGE_ROWS_MAX: usize = 4_096;
 
 #[derive(Debug, Default)]
 pub(super) struct KeyFilter {
@@ -81,7 +82,8 @@ impl KeyFilter {
                 ..Self::default()
             };
         }
-        if self.lookups < LOOKUPS_PER_PAGE {
+        let mut left = PAGE_ROWS_MAX.min(self.lookups * ROWS_PER_LOOKUP);
+        if left < PAGE_ROWS_MIN {
             return Ok(());
         }
         self.lookups = 0;
@@ -89,7 +91,6 @@ impl KeyFilter {
         if self.words.is_empty() {
             self.words = vec![0; WORDS_MIN];
         }
-        let mut left = PAGE_ROWS;
         while left > 0 {
             let (table, from) = match &self.cursor {
                 Cursor::Start => {

@@ -248,6 +248,7 @@ fn denial_message_names_the_next_step() {
         contained: None,
         approval: None,
         grant: None,
+        approvers: None,
         confirm: None,
         awaits_confirmation: false,
         token: None,

@@ -359,6 +359,7 @@ mod tests {
             contained: None,
             approval: None,
             grant: None,
+            approvers: None,
             confirm: None,
             awaits_confirmation: false,
             token: None,

@@ -7,12 +7,9 @@
 //! Invariant: a reader never waits for a write, which RocksDB may stall for long. It overlays the
 //! buffered rows on the database's.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
 };
 
 use parking_lot::{Mutex, MutexGuard};
@@ -71,37 +68,8 @@ impl Layers {
         limit: usize,
         below: impl FnOnce(usize) -> Result<Vec<Row>, StoreFault>,
     ) -> Result<Vec<Row>, StoreFault> {
-        let tables = self.0.iter().map(|layer| layer.rows.table(table));
-        let above = Vec::from_iter(tables.flat_map(|rows| rows.range(range)));
-
-        // Each removal may hide one of the database's rows.
-        let removals = above.iter().filter(|(_, value)| value.is_none()).count();
-        let below = below(limit.saturating_add(removals))?;
-        if above.is_empty() {
-            return Ok(below);
-        }
-
-        let mut merged: BTreeMap<&[u8], Option<&[u8]>> = below
-            .iter()
-            .map(|row| (&row.key[..], Some(&row.value[..])))
-            .collect();
-        merged.extend(above);
-
-        let row = |(key, value): (&[u8], Option<&[u8]>)| {
-            Some(Row {
-                value: value?.to_vec(),
-                key: key.to_vec(),
-            })
-        };
-        Ok(match direction {
-            Direction::Ascending => merged.into_iter().filter_map(row).take(limit).collect(),
-            Direction::Descending => merged
-                .into_iter()
-                .rev()
-                .filter_map(row)
-                .take(limit)
-                .collect(),
-        })
+        let buffers = self.0.iter().map(|layer| &layer.rows);
+        RowBuffer::scan(buffers, table, range, direction, limit, below)
     }
 
     /// Returns the last Raft entry among them.

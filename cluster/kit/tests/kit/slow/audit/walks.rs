@@ -299,3 +299,50 @@ async fn page_of_a_resource_shows_that_its_denied_call_ran() {
         .await;
     assert!(page.contains("900 records"), "{page}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_report_finds_its_outcome_across_the_upgrade_and_the_end_of_a_log() {
+    let mut scene = Scene::on(Kit::with_apply_version(6));
+    let mut calls = Vec::new();
+    for step in 0..3 {
+        let first = scene.intent("busy", "read", &format!("db://{step}"));
+        calls.push((scene.append(&first).await, first));
+        scene.fill("busy", 70).await;
+        match step {
+            0 => drop(scene.stage.kit.upgrade()),
+            1 => drop(scene.stage.kit.end_log()),
+            _ => (),
+        }
+    }
+
+    for (step, (index, first)) in calls.into_iter().enumerate() {
+        let uri = format!("db://{step}");
+        let mut again = scene.intent("busy", "read", &uri);
+        again.observed_unix_ns = first.observed_unix_ns;
+        again.set_vantage(v1::Vantage::SelfReported);
+        again.correlation.get_or_insert_default().protocol = "hook".to_owned();
+        let repeated = scene.append(&again).await;
+        let outcome = scene.append(&scene.outcome(&again, |_| ())).await;
+
+        for report in [index, repeated] {
+            let options = format!("--resource {uri} --from {report} --to {}", report + 1);
+            let found = scene.run(&format!("log query {options} --format csv"));
+            expect(&found, 0, "");
+            assert_eq!(indexes(&found), BTreeSet::from([report, outcome]), "{step}");
+
+            expect(
+                &scene.run(&format!(
+                    "evidence export {options} --out ./call.zip --force"
+                )),
+                0,
+                "",
+            );
+            interop::assert_verifies(
+                &scene.stage.kit,
+                "verify_evidence.py",
+                "call.zip",
+                "complete",
+            );
+        }
+    }
+}
