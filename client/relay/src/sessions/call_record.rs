@@ -79,7 +79,6 @@ impl CallRecord {
             outcome: None,
             result: None,
             grant: None,
-            approvers: None,
         })
     }
 

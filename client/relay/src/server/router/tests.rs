@@ -160,6 +160,7 @@ fn every_field_and_enum_value_is_documented() {
         sign_in: text.clone(),
         approval: Some(String::new()),
         grant: text.clone(),
+        approvers: text.clone(),
         confirm: text.clone(),
         awaits_confirmation: false,
         token: text.clone().map(AccessToken),
