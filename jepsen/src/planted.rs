@@ -51,7 +51,7 @@ const fn bug(
 use Predicate as P;
 
 /// Every bug.
-pub const BUGS: [PlantedBug; 21] = [
+pub const BUGS: [PlantedBug; 23] = [
     bug(
         "acknowledged-before-fsync",
         "the journal and its mark are not synced before a node says that it has an entry",
@@ -199,6 +199,20 @@ pub const BUGS: [PlantedBug; 21] = [
         "after a restart a node continues under the first apply version",
         "upgrade,kill",
         60,
+        &[P::Agreement],
+    ),
+    bug(
+        "filter-skips-stored-keys",
+        "after a start the Bloom filter has only the keys that were written since",
+        "kill",
+        40,
+        &[P::Agreement],
+    ),
+    bug(
+        "map-forgets-stored-lists",
+        "after a start a stored list of the key map begins again when it grows",
+        "rolling-restart",
+        40,
         &[P::Agreement],
     ),
 ];

@@ -21,7 +21,7 @@ fn run(before_each_group: fn(&mut Replica)) -> ([proofline_ledger::Hash; 3], [(u
 
 #[test]
 fn varied_events_take_the_known_lookups_and_rows() {
-    assert_eq!(run(|_| ()).1, [(5_752, 0), (0, 23_685), (2_818, 12_301)]);
+    assert_eq!(run(|_| ()).1, [(3_789, 0), (0, 22_825), (12, 11_544)]);
 }
 
 #[test]

@@ -60,6 +60,8 @@ bugs! {
     StandsUnasked = "stands-unasked",
     AnyDirectory = "any-directory",
     VersionForgotten = "version-forgotten",
+    FilterSkipsStoredKeys = "filter-skips-stored-keys",
+    MapForgetsStoredLists = "map-forgets-stored-lists",
     LaneHeadsLeftBehind = "lane-heads-left-behind",
     EndedLogAcknowledges = "ended-log-acknowledges",
     ContainmentsLeftBehind = "containments-left-behind",
