@@ -1,5 +1,5 @@
 //! The Open Cybersecurity Schema Framework, written ([`OcsfEntry`]) and read ([`OcsfMapping`]),
-//! without I/O. The tables are in section 24.2 of docs/reference/formats.md, and in
+//! without I/O. The tables are in section 24.1 of docs/reference/formats.md, and in
 //! docs/reference/target-logs.md.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
