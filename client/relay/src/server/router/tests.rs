@@ -174,12 +174,13 @@ fn every_field_and_enum_value_is_documented() {
 
 #[test]
 fn every_problem_cause_is_documented() {
+    use crate::storage::fault::FaultCause;
+
     let described = &contract()["components"]["schemas"]["Health"]["properties"]["problems"]["items"]
         ["properties"]["cause"]["enum"];
-    assert_eq!(
-        *described,
-        json!(crate::storage::fault::FaultCause::ALL.map(crate::storage::fault::FaultCause::name))
-    );
+    let mut causes = Vec::from(FaultCause::ALL.map(FaultCause::name));
+    causes.push("certificate_invalid");
+    assert_eq!(*described, json!(causes));
 }
 
 #[test]
