@@ -64,7 +64,7 @@ pub(crate) fn linked_files(repository: &Repository, page: &str) -> Result<BTreeS
     Ok(links.map(|link| resolve_file(page, &link)).collect())
 }
 
-fn resolve_file(page: &str, link: &str) -> String {
+pub(crate) fn resolve_file(page: &str, link: &str) -> String {
     let mut target = resolve(page, link);
     target.truncate(target.find('#').unwrap_or(target.len()));
     target

@@ -3,6 +3,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod figures;
 mod links;
 mod markdown;
 mod reference;
@@ -23,7 +24,7 @@ use crate::repository::Repository;
 enum Arguments {
     /// Write the generated files, and check all links
     Write,
-    /// Fail if a generated file is stale or a link is broken
+    /// Fail if a generated file is stale, a link is broken, or the README's figures differ
     Check,
     /// Copy the pages, and the files that they link to, into a directory for mdBook
     Stage { directory: PathBuf },
@@ -49,7 +50,9 @@ async fn main() -> Result<()> {
             problems.extend(stale.map(|(path, _)| format!("{path} is stale: run `make docs`")));
         }
     }
-    problems.extend(links::check(&Repository::read()?)?);
+    let repository = Repository::read()?;
+    problems.extend(links::check(&repository)?);
+    problems.extend(figures::check(&repository)?);
     ensure!(
         problems.is_empty(),
         "the manual has {} problems:\n{}",
