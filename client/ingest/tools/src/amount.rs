@@ -50,9 +50,19 @@ pub(crate) fn minor(value: &Value, minor_units: u64) -> Option<i128> {
     Some(sign * amount.min(i128::from(u64::MAX)))
 }
 
-/// Returns the size of a sum of amounts.
+/// Returns the greater of what the positive amounts and the negative ones add up to. They never
+/// cancel, because a tool may pay one and refuse the other.
 pub(crate) fn total(amounts: impl Iterator<Item = i128>) -> u64 {
-    u64::try_from(amounts.fold(0, i128::saturating_add).unsigned_abs()).unwrap_or(u64::MAX)
+    let (mut positive, mut negative) = (0_u128, 0_u128);
+    for amount in amounts {
+        let sum = if amount < 0 {
+            &mut negative
+        } else {
+            &mut positive
+        };
+        *sum = sum.saturating_add(amount.unsigned_abs());
+    }
+    u64::try_from(positive.max(negative)).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -82,6 +92,19 @@ mod tests {
         ];
         for (value, expected) in cases {
             assert_eq!(minor(&value, 100), Some(expected), "{value}");
+        }
+    }
+
+    #[test]
+    fn amounts_of_opposite_signs_do_not_cancel() {
+        for (amounts, expected) in [
+            (&[900, -900][..], 900),
+            (&[400, -100, 500], 900),
+            (&[-400, 100, -500], 900),
+            (&[i128::MAX, i128::MAX, i128::MAX, -1], u64::MAX),
+            (&[], 0),
+        ] {
+            assert_eq!(total(amounts.iter().copied()), expected, "{amounts:?}");
         }
     }
 
