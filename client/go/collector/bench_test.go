@@ -23,7 +23,7 @@ func BenchmarkGo(b *testing.B) {
 	for _, load := range []struct {
 		batch, callers int
 		verify         bool
-	}{{1, 1, false}, {100, 1, false}, {1, 256, false}, {1, 256, true}} {
+	}{{1, 1, false}, {100, 1, false}, {100, 1, true}, {1, 256, false}, {1, 256, true}} {
 		b.Run(fmt.Sprintf("batch=%d/callers=%d/verify=%t", load.batch, load.callers, load.verify), func(b *testing.B) {
 			c, err := Open(profile, &Options{SkipVerification: !load.verify})
 			wantError(b, err, nil)
