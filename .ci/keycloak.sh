@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fetches Keycloak through Maven, once per machine, and prints where it is. It needs Java 17 or later.
+# Fetches Keycloak through Maven, once per machine, and prints where it is. It needs Java 25 or later.
 set -euo pipefail
 version=26.7.3
 digest=77657f30b7e90d70f727712ce1c967f430fd6a5e9f458d32d8c6df0635345f47

@@ -9,6 +9,9 @@ mod versions;
 
 use std::{env, error::Error, path::PathBuf};
 
+// For their features: see the manifest.
+use {cc as _, unicode_xid as _};
+
 use prost_types::{DescriptorProto, EnumDescriptorProto, field_descriptor_proto::Type};
 
 /// Fields that mean the same in every command that has them: name, type, and how one is borrowed.

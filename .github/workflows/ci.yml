@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Tests mount disks and make network namespaces. An init process reaps the nodes that they kill.
       options: --privileged --init --shm-size 1g
     steps:
@@ -26,9 +26,12 @@ jobs:
           # The newest release is built from its commit.
           fetch-depth: 0
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - uses: actions/setup-go@v6
         with:
           go-version-file: client/go/go.mod

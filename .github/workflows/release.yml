@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 300
     container:
       # The container image is made from this system.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # mmdebstrap and buildah mount file systems.
       options: --privileged --init
     steps:
@@ -30,9 +30,12 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - uses: actions/setup-go@v6
         with:
           go-version-file: client/go/go.mod
@@ -51,7 +54,7 @@ jobs:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 300
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5

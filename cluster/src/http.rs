@@ -1,12 +1,12 @@
 //! Single HTTP/1.1 requests to a node's readiness, metrics and tiles, and to a relay. Callers set
 //! their own timeouts.
 
-use std::{net::SocketAddr, path::Path, sync::Arc};
+use std::{net::SocketAddr, path::Path};
 
 use anyhow::Result;
 use reqwest::{Client, ClientBuilder, RequestBuilder, header::CACHE_CONTROL, redirect};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto::ring, version::TLS13};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, version::TLS13};
 
 use crate::plan::{Plan, PlannedNode, Tls};
 
@@ -85,7 +85,7 @@ pub async fn call(
 /// Trusts only `roots`, and presents the certificate that lies next to `profile`. Uses no proxy,
 /// and follows no redirect.
 fn client_builder(roots: RootCertStore, profile: Option<&Path>) -> Result<ClientBuilder> {
-    let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let tls = ClientConfig::builder_with_provider(proofline_client::tls_provider())
         .with_protocol_versions(&[&TLS13])?;
     let tls = tls.with_root_certificates(roots);
     let tls = match profile {

@@ -177,7 +177,7 @@ pub(crate) fn table<const N: usize>(
 ) -> String {
     let mut table = empty_table();
     table
-        .load_preset(presets::NOTHING)
+        .load_style(presets::NOTHING)
         .set_content_arrangement(ContentArrangement::Dynamic)
         .set_header(headings);
     for row in rows {

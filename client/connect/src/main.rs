@@ -100,7 +100,7 @@ async fn run(command: Command) -> Result<ExitCode> {
 }
 
 fn conclude<R>(outcome: &Outcome<R>) -> Result<ExitCode> {
-    print(&outcome.text)?;
+    let _success = print(&outcome.text)?;
     if !outcome.note.is_empty() {
         eprintln!("{}", outcome.note);
     }

@@ -1,7 +1,7 @@
 //! The table of calls, as every page shows it, and as a file.
 
 use anyhow::{Result, ensure};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_proto::v1::Dimension;
 use proofline_verifier::model::Concern;
 use proofline_views::{
@@ -27,7 +27,7 @@ pub(crate) fn table(
     at: &RequestContext,
     rows: &[CallRow],
     is_unverified: impl Fn(u64) -> bool,
-) -> Markup {
+) -> Html {
     let body = html! {
         @for call in rows { (row(at, call, &is_unverified)) }
     };
@@ -115,7 +115,7 @@ pub(crate) async fn queried(at: &RequestContext, filter: &CallFilter) -> Result<
     Box::pin(query.run(|| ())).await.map(Some)
 }
 
-fn row(at: &RequestContext, call: &CallRow, is_unverified: impl Fn(u64) -> bool) -> Markup {
+fn row(at: &RequestContext, call: &CallRow, is_unverified: impl Fn(u64) -> bool) -> Html {
     let filtered =
         |field, value: &str| html! { a href=(at.link("/calls", field, value)) { (text(value)) } };
     let more = call.resources.len().saturating_sub(RESOURCES_SHOWN);
@@ -173,7 +173,7 @@ fn row(at: &RequestContext, call: &CallRow, is_unverified: impl Fn(u64) -> bool)
 }
 
 /// Renders the state, with who answered, and the later report that decided.
-pub(crate) fn state(at: &RequestContext, call: &CallRow) -> Markup {
+pub(crate) fn state(at: &RequestContext, call: &CallRow) -> Html {
     let answered = call
         .approval
         .as_ref()

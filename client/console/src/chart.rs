@@ -5,7 +5,7 @@ mod bars;
 
 use anyhow::Result;
 use jiff::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_index::{Activity, Period};
 use proofline_views::clock::{HOUR_NS, now_ns};
 
@@ -34,7 +34,7 @@ pub(crate) fn period(query: &QueryParams) -> Result<Period> {
     Ok(Period::until(now_ns(), hours, bars))
 }
 
-pub(crate) fn range_tabs(at: &RequestContext) -> Markup {
+pub(crate) fn range_tabs(at: &RequestContext) -> Html {
     at.tabs(
         "Period",
         "range",
@@ -49,7 +49,7 @@ pub(crate) fn minute(unix_ns: u64) -> String {
 
 /// Draws the actions of a period by verdict. Each bar leads to its calls among those of
 /// `filter`.
-pub(crate) fn actions(at: &RequestContext, activity: &Activity, filter: &QueryParams) -> Markup {
+pub(crate) fn actions(at: &RequestContext, activity: &Activity, filter: &QueryParams) -> Html {
     let bars = activity.buckets.len();
     let bucket_ns = activity.period.bucket_ns();
     let highest = activity
@@ -171,7 +171,7 @@ pub(crate) fn actions(at: &RequestContext, activity: &Activity, filter: &QueryPa
                 }
             }
         }
-        @if !rows.0.is_empty() {
+        @if !crate::html::is_empty(&rows) {
             details {
                 summary { "As a table" }
                 (table(&["From (UTC)", DENIED.label, HELD.label, NOT_BLOCKED.label], "", rows))
@@ -181,7 +181,7 @@ pub(crate) fn actions(at: &RequestContext, activity: &Activity, filter: &QueryPa
 }
 
 /// A total with its course over the period, as a link.
-pub(crate) fn tile(activity: &Activity, series: Series, address: &str, detail: &str) -> Markup {
+pub(crate) fn tile(activity: &Activity, series: Series, address: &str, detail: &str) -> Html {
     const HEIGHT: u64 = 36;
     let top = activity
         .buckets

@@ -7,9 +7,9 @@
 use anyhow::{Context as _, Result, ensure};
 use axum::{
     http::StatusCode,
-    response::{Html, IntoResponse as _, Response},
+    response::{IntoResponse as _, Response},
 };
-use maud::Markup;
+use maud::Html;
 use proofline_client::{Redactor, Spellings};
 use proofline_proto::v1::{self, command::Action};
 use proofline_views::{
@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Shows the person's held call, with the link to the signing page.
-pub(crate) async fn offer(at: &RequestContext) -> Result<Markup> {
+pub(crate) async fn offer(at: &RequestContext) -> Result<Html> {
     let (person, connection) = own_access(at)?;
     let signing = at
         .console
@@ -73,7 +73,7 @@ pub(crate) async fn offer(at: &RequestContext) -> Result<Markup> {
 }
 
 /// Submits the confirmation that the signing page has sent back.
-pub(crate) async fn submit(at: &RequestContext) -> Result<Markup> {
+pub(crate) async fn submit(at: &RequestContext) -> Result<Html> {
     let (_, connection) = own_access(at)?;
     let signed = at
         .query
@@ -96,12 +96,16 @@ pub(crate) async fn submit(at: &RequestContext) -> Result<Markup> {
     Ok(layout::notice("Confirmed", &lead, None))
 }
 
-pub(crate) fn respond(page: Result<Markup>) -> Response {
+pub(crate) fn respond(page: Result<Html>) -> Response {
     match page {
-        Ok(page) => Html(page.0).into_response(),
+        Ok(page) => axum::response::Html(page.into_string()).into_response(),
         Err(error) => {
             let page = layout::notice("Not confirmed", &sentence(&in_one_line(&error)), None);
-            (StatusCode::FORBIDDEN, Html(page.0)).into_response()
+            (
+                StatusCode::FORBIDDEN,
+                axum::response::Html(page.into_string()),
+            )
+                .into_response()
         }
     }
 }

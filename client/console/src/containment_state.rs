@@ -1,7 +1,7 @@
 //! Renders whether a subject is contained. That is green only if a complete proof has the
 //! containment and no release of it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_proto::{
     feature::Feature,
     v1::{self, Dimension, TargetKind},
@@ -89,7 +89,7 @@ impl Loadable<ContainmentIndex> {
         subject: &v1::Target,
         lineage: &LineageTrace,
         otherwise: Tone,
-    ) -> Markup {
+    ) -> Html {
         let is_contained = self
             .get()
             .is_some_and(|known| known.state_of(subject).is_contained() == Some(true));
@@ -200,7 +200,7 @@ impl Loadable<ContainmentIndex> {
         lineage: &LineageTrace,
         tree: &[(usize, &str, &SessionNode)],
         none: &str,
-    ) -> Markup {
+    ) -> Html {
         let (shown, links) = at.pages("sessions", tree.len());
         let rows = html! {
             @for (depth, id, run) in tree.get(shown).unwrap_or_default() {
@@ -254,7 +254,7 @@ impl Loadable<ContainmentIndex> {
 }
 
 /// Lists the sessions that a credential's containment does not stop, each with a button that does.
-pub(crate) fn continuing(at: &RequestContext, verb: &str, sessions: &[&str]) -> Markup {
+pub(crate) fn continuing(at: &RequestContext, verb: &str, sessions: &[&str]) -> Html {
     html! {
         @if !sessions.is_empty() {
             (note(
@@ -285,8 +285,8 @@ pub(crate) fn decide(
     at: &RequestContext,
     operation: &str,
     id: impl std::fmt::Display,
-    label: impl maud::Render,
-) -> Markup {
+    label: impl maud::ToHtml,
+) -> Html {
     decide_with(
         at,
         &QueryParams::single("do", operation).and("id", id),
@@ -298,8 +298,8 @@ pub(crate) fn decide(
 pub(crate) fn decide_with(
     at: &RequestContext,
     query: &QueryParams,
-    label: impl maud::Render,
-) -> Markup {
+    label: impl maud::ToHtml,
+) -> Html {
     let address = at.address("/decide", query);
     let is_grave = matches!(
         query.text("do"),

@@ -2,7 +2,7 @@
 //! read.
 
 use anyhow::{Context as _, Result};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_verifier::{LogEntry, describe::ContentText, escape_json};
 use proofline_views::content::{self, Content, ContentList, Prompts, has_content};
 
@@ -71,7 +71,7 @@ impl ContentState {
         at: &RequestContext,
         label: &str,
         entries: impl IntoIterator<Item = &'e LogEntry>,
-    ) -> Markup {
+    ) -> Html {
         let is_unread = entries
             .into_iter()
             .any(|entry| has_content(entry) && self.get(entry.index.0).is_none());
@@ -96,11 +96,7 @@ impl ContentState {
     }
 
     /// Renders the content of some entries as a row under theirs.
-    pub(crate) fn row(
-        &self,
-        at: &RequestContext,
-        indexes: impl IntoIterator<Item = u64>,
-    ) -> Markup {
+    pub(crate) fn row(&self, at: &RequestContext, indexes: impl IntoIterator<Item = u64>) -> Html {
         let found: Vec<&Content> = indexes
             .into_iter()
             .filter_map(|index| self.get(index))
@@ -121,16 +117,16 @@ impl ContentState {
 }
 
 /// Renders content in full.
-pub(crate) fn whole(at: &RequestContext, content: &Content) -> Markup {
+pub(crate) fn whole(at: &RequestContext, content: &Content) -> Html {
     render(at, content, usize::MAX, usize::MAX)
 }
 
-pub(crate) fn excerpt(at: &RequestContext, content: &Content) -> Markup {
+pub(crate) fn excerpt(at: &RequestContext, content: &Content) -> Html {
     render(at, content, EXCERPT_LINES, EXCERPT_CHARACTERS)
 }
 
 /// Renders how a text differs from the original.
-pub(crate) fn caveats(content: &ContentText) -> Markup {
+pub(crate) fn caveats(content: &ContentText) -> Html {
     html! {
         @for caveat in content.caveats() {
             @let tone = if caveat.starts_with("incomplete") { Tone::Bad } else { Tone::Open };
@@ -140,11 +136,11 @@ pub(crate) fn caveats(content: &ContentText) -> Markup {
 }
 
 /// Renders untrusted text with its line breaks.
-pub(crate) fn preformatted(text: &str) -> Markup {
+pub(crate) fn preformatted(text: &str) -> Html {
     html! { pre { (escape_json(&text.replace('\t', "    "))) } }
 }
 
-fn render(at: &RequestContext, content: &Content, lines: usize, characters: usize) -> Markup {
+fn render(at: &RequestContext, content: &Content, lines: usize, characters: usize) -> Html {
     let label = html::sentence(content.label());
     html! {
         div data-key=(content.index) {

@@ -1,7 +1,7 @@
 //! Evidence downloads. They are recorded and verified in the same way as the CLI's exports.
 
 use anyhow::{Result, anyhow, ensure};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_views::{lineage::Window, period::Period};
 
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
 
 /// A button that exports the result of a lineage query, or the proof of one entry if the query has
 /// the field `index`.
-pub(crate) fn button(at: &RequestContext, query: &QueryParams, label: &str) -> Markup {
+pub(crate) fn button(at: &RequestContext, query: &QueryParams, label: &str) -> Html {
     // Encoded as one field, because browsers change the line breaks in a field.
     let fields = QueryParams::single("query", query)
         .and("tenant", &at.tenant)
@@ -34,7 +34,7 @@ pub(crate) fn line(at: &RequestContext, query: &QueryParams) -> CommandLine {
 }
 
 /// Says how somebody else checks a download.
-pub(crate) fn how_to_verify(at: &RequestContext, file: &str) -> Markup {
+pub(crate) fn how_to_verify(at: &RequestContext, file: &str) -> Html {
     html! {
         p.muted {
             "To verify the export offline, run "

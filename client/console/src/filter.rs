@@ -4,7 +4,7 @@ use proofline_views::{clock::SECOND_NS, lineage};
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_client::{PseudonymKey, Redactor, Spellings};
 use proofline_index::{IndexError, Name, TenantReader};
 use proofline_proto::v1::{self, Dimension};
@@ -84,7 +84,7 @@ impl Choices {
     }
 
     /// Renders the lists. They belong outside the form, which updates leave alone.
-    pub(crate) fn lists(&self, at: &RequestContext) -> Markup {
+    pub(crate) fn lists(&self, at: &RequestContext) -> Html {
         html! {
             @for (name, values) in &self.0 {
                 datalist id={ (name) "-choices" } data-key=(name) {
@@ -283,7 +283,7 @@ impl RequestContext {
     }
 
     /// The filter of calls and of sessions. `own` has the fields that only this page has.
-    pub(crate) fn filter_form(&self, own: Markup) -> Markup {
+    pub(crate) fn filter_form(&self, own: Html) -> Html {
         let kept =
             QueryParams::single("tenant", &self.tenant).and("exact", self.query.text("exact"));
         html! {
@@ -302,7 +302,7 @@ impl RequestContext {
     }
 
     /// Links to the same filter over the periods that people ask for most.
-    fn recent_periods(&self) -> Markup {
+    fn recent_periods(&self) -> Html {
         let filter = self
             .query
             .without(&["from", "to", "before", "page", "view", "flash"]);
@@ -320,7 +320,7 @@ impl RequestContext {
     }
 
     /// A field that takes any id, and offers those of [`Choices`].
-    pub(crate) fn choice_field(&self, label: &str, name: &str) -> Markup {
+    pub(crate) fn choice_field(&self, label: &str, name: &str) -> Html {
         html! {
             label {
                 (label)
@@ -335,7 +335,7 @@ impl RequestContext {
     }
 
     /// A field for a time. It shows what a relative time in the address, such as `24h`, stands for.
-    pub(crate) fn time_field(&self, label: &str, name: &str) -> Markup {
+    pub(crate) fn time_field(&self, label: &str, name: &str) -> Html {
         let shown = |unix_ns: u64| {
             let at = jiff::Timestamp::from_nanosecond(unix_ns.into()).unwrap_or_default();
             let form = if unix_ns.is_multiple_of(60 * SECOND_NS) {
@@ -350,7 +350,7 @@ impl RequestContext {
     }
 
     /// The buttons of a filter. `kept` is what remains of the address without it.
-    pub(crate) fn filter_buttons(&self, kept: &QueryParams) -> Markup {
+    pub(crate) fn filter_buttons(&self, kept: &QueryParams) -> Html {
         let cleared = self.address(&self.path, kept);
         html! {
             button.primary { "Filter" }

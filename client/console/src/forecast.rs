@@ -1,7 +1,7 @@
 //! Predicts the messages that each outlet will get for a containment, using the ledger's own
 //! routing code.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_ledger::{SignalRoute, foretell};
 use proofline_proto::v1::{self, SignalKind, TargetKind, outlet::Kind};
 use proofline_views::outlet::OutletList;
@@ -12,7 +12,7 @@ pub(crate) fn forecast(
     outlets: &OutletList,
     change: &v1::Containment,
     session: Option<&v1::SessionSummary>,
-) -> Markup {
+) -> Html {
     let session = session.cloned().unwrap_or_default();
     let rows = html! {
         @for status in &outlets.outlets {
@@ -36,7 +36,7 @@ fn outlet_effect(
     outlet: &v1::Outlet,
     change: &v1::Containment,
     session: &v1::SessionSummary,
-) -> Markup {
+) -> Html {
     let messages = foretell(outlet, change, session);
     let is_release = change.change() == v1::ContainmentChange::Released;
 
@@ -70,7 +70,7 @@ fn outlet_effect(
     }
 }
 
-fn effect(signal: &v1::Signal, form: v1::SubjectForm) -> Markup {
+fn effect(signal: &v1::Signal, form: v1::SubjectForm) -> Html {
     let target = signal.target.clone().unwrap_or_default();
     let person = &signal.principal_subject;
     let is_pseudonym = person
@@ -104,7 +104,7 @@ fn effect(signal: &v1::Signal, form: v1::SubjectForm) -> Markup {
 }
 
 /// Renders the problems that keep an outlet from sending.
-pub(crate) fn problems(status: &v1::OutletStatus) -> Markup {
+pub(crate) fn problems(status: &v1::OutletStatus) -> Html {
     html! {
         @if status.state() != v1::OutletState::Active {
             (badge(Tone::Bad, format!("{}: messages queued", words(status.state())))) " "

@@ -1,6 +1,6 @@
 //! Whether the cluster works, as the overview and the Cluster page say it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_client::ErrorKind;
 use proofline_views::cluster::{self, ClusterStatus};
 
@@ -40,7 +40,7 @@ impl Health {
     }
 
     /// Renders the outage and the warnings, if there are any.
-    pub(crate) fn notices(&self) -> Markup {
+    pub(crate) fn notices(&self) -> Html {
         html! {
             div role="alert" data-key="health" {
                 @match (&self.status, self.silent) {

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use jiff::Timestamp;
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use proofline_proto::v1::{self, Dimension, Severity};
 use proofline_verifier::{
@@ -31,9 +31,9 @@ pub(crate) enum Tone {
     Bad,
 }
 
-impl Render for Tone {
-    fn render_to(&self, class: &mut String) {
-        class.push_str(match self {
+impl ToHtml for Tone {
+    fn append_html_to(&self, class: &mut maud::Output) {
+        class.push(match self {
             Self::Proven => "proven",
             Self::Plain => "plain",
             Self::Open => "open",
@@ -42,11 +42,11 @@ impl Render for Tone {
     }
 }
 
-pub(crate) fn text(value: &str) -> Markup {
+pub(crate) fn text(value: &str) -> Html {
     html! { bdi { (escape(value)) } }
 }
 
-pub(crate) fn text_or(value: &str, absent: &str) -> Markup {
+pub(crate) fn text_or(value: &str, absent: &str) -> Html {
     if value.is_empty() {
         html! { span.muted { (absent) } }
     } else {
@@ -102,13 +102,13 @@ pub(crate) fn node(endpoint: &str) -> &str {
     endpoint.rsplit("://").next().unwrap_or(endpoint)
 }
 
-pub(crate) fn time(unix_ns: u64) -> Markup {
+pub(crate) fn time(unix_ns: u64) -> Html {
     let at = Timestamp::from_nanosecond(unix_ns.into()).unwrap_or_default();
     html! { time datetime=(format!("{at:.3}")) { (at.strftime("%Y-%m-%d %H:%M:%S").to_string()) } }
 }
 
 /// Says so if an event was reported more than an hour after it happened.
-pub(crate) fn lateness(entry: &LogEntry) -> Markup {
+pub(crate) fn lateness(entry: &LogEntry) -> Html {
     let delay = entry.committed_unix_ns - happened(entry);
     html! {
         @if delay > HOUR_NS { " " small.muted { "reported " (duration(delay)) " later" } }
@@ -116,17 +116,17 @@ pub(crate) fn lateness(entry: &LogEntry) -> Markup {
 }
 
 /// A shorter form of a time, which has the whole as its title.
-fn short_time(unix_ns: u64, shown: impl FnOnce(Timestamp) -> String) -> Markup {
+fn short_time(unix_ns: u64, shown: impl FnOnce(Timestamp) -> String) -> Html {
     let at = Timestamp::from_nanosecond(unix_ns.into()).unwrap_or_default();
     let whole = at.strftime("%Y-%m-%d %H:%M:%S UTC").to_string();
     html! { time datetime=(format!("{at:.3}")) title=(whole) { (shown(at)) } }
 }
 
-pub(crate) fn clock(unix_ns: u64) -> Markup {
+pub(crate) fn clock(unix_ns: u64) -> Html {
     short_time(unix_ns, |at| at.strftime("%H:%M:%S").to_string())
 }
 
-pub(crate) fn ago(unix_ns: u64) -> Markup {
+pub(crate) fn ago(unix_ns: u64) -> Html {
     short_time(unix_ns, |_| {
         match now_ns().saturating_sub(unix_ns) / SECOND_NS {
             ..60 => "just now".to_owned(),
@@ -158,7 +158,7 @@ pub(crate) fn duration(ns: u64) -> String {
     }
 }
 
-pub(crate) fn due(unix_ns: u64) -> Markup {
+pub(crate) fn due(unix_ns: u64) -> Html {
     let now = now_ns();
     html! {
         @if unix_ns >= now {
@@ -169,12 +169,12 @@ pub(crate) fn due(unix_ns: u64) -> Markup {
     }
 }
 
-pub(crate) fn badge(tone: Tone, content: impl Render) -> Markup {
+pub(crate) fn badge(tone: Tone, content: impl ToHtml) -> Html {
     html! { span class={ "badge " (tone) } { (content) } }
 }
 
 /// Marks the words for a state.
-pub(crate) fn state(state: State, words: impl std::fmt::Display) -> Markup {
+pub(crate) fn state(state: State, words: impl std::fmt::Display) -> Html {
     let words = text(&words.to_string());
     match state.concern() {
         Concern::Grave => badge(Tone::Bad, words),
@@ -184,34 +184,34 @@ pub(crate) fn state(state: State, words: impl std::fmt::Display) -> Markup {
 }
 
 /// Lists how many calls have each state, each after a separator.
-pub(crate) fn states(counts: &StateCounts) -> Markup {
+pub(crate) fn states(counts: &StateCounts) -> Html {
     html! {
         @for (kind, words) in counts.phrases() { " · " span.tight { (state(kind, words)) } }
     }
 }
 
-pub(crate) fn note(tone: Tone, content: impl Render) -> Markup {
+pub(crate) fn note(tone: Tone, content: impl ToHtml) -> Html {
     html! { p class={ "note " (tone) } { (content) } }
 }
 
 /// Remarks on a result, such as what a name was taken as.
-pub(crate) fn notes(messages: &[String]) -> Markup {
+pub(crate) fn notes(messages: &[String]) -> Html {
     html! {
         @for message in messages { (note(Tone::Plain, text(&sentence(message)))) }
     }
 }
 
-pub(crate) fn empty(message: &str) -> Markup {
+pub(crate) fn empty(message: &str) -> Html {
     html! { p.muted { (message) } }
 }
 
 /// What a page's main list shows instead of rows.
-pub(crate) fn blank(icon: Icon, title: &str, detail: &str) -> Markup {
+pub(crate) fn blank(icon: Icon, title: &str, detail: &str) -> Html {
     html! { div.blank { span.mark { (icon) } p { strong { (title) } } p.muted { (detail) } } }
 }
 
 /// Names a target without a link.
-pub(crate) fn target(target: &v1::Target) -> Markup {
+pub(crate) fn target(target: &v1::Target) -> Html {
     match target_key(target) {
         Some(_) => html! { (words(target.kind())) " " (text(&target.id)) },
         None if target.tenant_id == "*" => html! { "every agent of every tenant" },
@@ -219,7 +219,7 @@ pub(crate) fn target(target: &v1::Target) -> Markup {
     }
 }
 
-pub(crate) fn severity(level: Severity) -> Markup {
+pub(crate) fn severity(level: Severity) -> Html {
     let tone = if level >= Severity::High {
         Tone::Bad
     } else if level == Severity::Medium {
@@ -231,7 +231,7 @@ pub(crate) fn severity(level: Severity) -> Markup {
 }
 
 /// A titled panel, with a label that says whether its content is verified.
-pub(crate) fn panel(title: &str, basis: Markup, body: Markup) -> Markup {
+pub(crate) fn panel(title: &str, basis: Html, body: Html) -> Html {
     html! {
         section.panel data-key=(title) aria-label=(title) {
             header {
@@ -243,20 +243,19 @@ pub(crate) fn panel(title: &str, basis: Markup, body: Markup) -> Markup {
     }
 }
 
+pub(crate) fn is_empty(fragment: &Html) -> bool {
+    fragment.clone().into_string().is_empty()
+}
+
 /// A table, or the message if it has no rows.
-pub(crate) fn table(headings: &[&str], none: &str, rows: Markup) -> Markup {
+pub(crate) fn table(headings: &[&str], none: &str, rows: Html) -> Html {
     brief_table(headings, &[], none, rows)
 }
 
 /// Like [`table`], but a phone leaves out some columns, so that those which decide need no
 /// scrolling.
-pub(crate) fn brief_table(
-    headings: &[&str],
-    left_out: &[&str],
-    none: &str,
-    rows: Markup,
-) -> Markup {
-    if rows.0.is_empty() {
+pub(crate) fn brief_table(headings: &[&str], left_out: &[&str], none: &str, rows: Html) -> Html {
+    if is_empty(&rows) {
         return empty(none);
     }
 
@@ -284,7 +283,7 @@ pub(crate) fn brief_table(
     }
 }
 
-pub(crate) fn hidden(fields: &QueryParams) -> Markup {
+pub(crate) fn hidden(fields: &QueryParams) -> Html {
     html! {
         @for (name, value) in &fields.0 {
             input type="hidden" name=(name) value=(value);
@@ -293,7 +292,7 @@ pub(crate) fn hidden(fields: &QueryParams) -> Markup {
 }
 
 impl RequestContext {
-    pub(crate) fn entry(&self, index: u64) -> Markup {
+    pub(crate) fn entry(&self, index: u64) -> Html {
         html! { a.index href=(self.link("/entry", "index", index)) { (index) } }
     }
 
@@ -315,7 +314,7 @@ impl RequestContext {
     }
 
     /// Links to the page of a key.
-    pub(crate) fn name(&self, dimension: Dimension, value: &str) -> Markup {
+    pub(crate) fn name(&self, dimension: Dimension, value: &str) -> Html {
         if value.is_empty() {
             text_or("", "unnamed")
         } else {
@@ -332,14 +331,14 @@ impl RequestContext {
     }
 
     /// A person's display name with their subject as its title, or else the subject.
-    pub(crate) fn named_subject(&self, issuer: &str, subject: &str) -> Markup {
+    pub(crate) fn named_subject(&self, issuer: &str, subject: &str) -> Html {
         match self.display_name(issuer, subject) {
             Some(name) => html! { span title=(escape(subject)) { (text(&name)) } },
             None => text_or(subject, "an unknown person"),
         }
     }
 
-    pub(crate) fn person_name(&self, principal: Option<&v1::Principal>) -> Markup {
+    pub(crate) fn person_name(&self, principal: Option<&v1::Principal>) -> Html {
         principal.map_or_else(
             || self.named_subject("", ""),
             |principal| self.named_subject(&principal.issuer, &principal.subject),
@@ -347,7 +346,7 @@ impl RequestContext {
     }
 
     /// Links to the calls of a person.
-    pub(crate) fn person(&self, principal: Option<&v1::Principal>) -> Markup {
+    pub(crate) fn person(&self, principal: Option<&v1::Principal>) -> Html {
         match principal.filter(|principal| !principal.subject.is_empty()) {
             Some(person) => {
                 let calls = self.link("/calls", "person", principal_key(person));
@@ -357,7 +356,7 @@ impl RequestContext {
         }
     }
 
-    pub(crate) fn named_target(&self, named: &v1::Target) -> Markup {
+    pub(crate) fn named_target(&self, named: &v1::Target) -> Html {
         match target_key(named) {
             Some((dimension, value)) => {
                 html! {
@@ -370,7 +369,7 @@ impl RequestContext {
     }
 
     /// A label, and the rules that matched the entry that gave it.
-    pub(crate) fn labelled(&self, state: Option<State>, entry: &LogEntry) -> Markup {
+    pub(crate) fn labelled(&self, state: Option<State>, entry: &LogEntry) -> Html {
         html! {
             @if let Some(state) = state { (self::state(state, state)) }
             @for finding in call::findings(entry).filter(is_notable) {
@@ -385,7 +384,7 @@ impl RequestContext {
         self.flash.typed.get(name).unwrap_or(self.query.text(name))
     }
 
-    pub(crate) fn field(&self, label: &str, name: &str, kind: &str, hint: &str) -> Markup {
+    pub(crate) fn field(&self, label: &str, name: &str, kind: &str, hint: &str) -> Html {
         let placeholder = (!hint.is_empty()).then_some(hint);
         html! {
             label {
@@ -399,7 +398,7 @@ impl RequestContext {
         }
     }
 
-    pub(crate) fn select(&self, label: &str, name: &str, choices: &[(&str, &str)]) -> Markup {
+    pub(crate) fn select(&self, label: &str, name: &str, choices: &[(&str, &str)]) -> Html {
         let chosen = self.typed(name);
         html! {
             label {
@@ -414,7 +413,7 @@ impl RequestContext {
     }
 
     /// Links that choose the value of one parameter. The first is the default.
-    pub(crate) fn tabs(&self, label: &str, name: &str, choices: &[(&str, &str)]) -> Markup {
+    pub(crate) fn tabs(&self, label: &str, name: &str, choices: &[(&str, &str)]) -> Html {
         let chosen = self.query.get(name).or_else(|| Some(choices.first()?.0));
         let kept = self
             .query
@@ -435,14 +434,14 @@ impl RequestContext {
     }
 
     /// Links to the rows of this list that precede an entry.
-    pub(crate) fn older(&self, label: &str, before: u64) -> Markup {
+    pub(crate) fn older(&self, label: &str, before: u64) -> Html {
         let kept = self.query.without(&["before", "view", "flash"]);
         let address = self.address(&self.path, &kept.and("before", before));
         html! { a.button.older href=(address) { (label) } }
     }
 
     /// A form that uploads a file to this page.
-    pub(crate) fn upload(&self, label: &str, button: &str) -> Markup {
+    pub(crate) fn upload(&self, label: &str, button: &str) -> Html {
         html! {
             form.fields
                 method="post"
@@ -460,7 +459,7 @@ impl RequestContext {
 
     /// Paginates `total` rows by the query parameter `name`. Returns the visible range and the
     /// pagination links.
-    pub(crate) fn pages(&self, name: &str, total: usize) -> (Range<usize>, Markup) {
+    pub(crate) fn pages(&self, name: &str, total: usize) -> (Range<usize>, Html) {
         let last = total.saturating_sub(1) / PAGE_ROWS;
         let page = self.query.text(name).parse().unwrap_or(0).min(last);
         let rows = page * PAGE_ROWS..total.min((page + 1) * PAGE_ROWS);
@@ -493,7 +492,7 @@ impl RequestContext {
 }
 
 /// A short description of an entry.
-pub(crate) fn what(entry: &LogEntry) -> Markup {
+pub(crate) fn what(entry: &LogEntry) -> Html {
     let described = DecodedEntry::from_entry(entry);
     let description = if matches!(entry.body, v1::entry_core::Body::Containment(_)) {
         described.what()
@@ -504,7 +503,7 @@ pub(crate) fn what(entry: &LogEntry) -> Markup {
 }
 
 /// Says whether a value is verified. The node and the last entry are in its tooltip.
-pub(crate) fn basis(basis: &Basis) -> Markup {
+pub(crate) fn basis(basis: &Basis) -> Html {
     let extent = basis.size().map_or_else(String::new, |size| {
         format!(" through entry {}", size.saturating_sub(1))
     });

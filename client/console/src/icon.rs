@@ -1,6 +1,6 @@
 //! Line icons on a grid of 16 by 16. Each stands beside a text that says the same.
 
-use maud::{Markup, Render, html};
+use maud::{ToHtml, html};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Icon {
@@ -23,8 +23,8 @@ pub(crate) enum Icon {
     Dot,
 }
 
-impl Render for Icon {
-    fn render(&self) -> Markup {
+impl ToHtml for Icon {
+    fn append_html_to(&self, output: &mut maud::Output) {
         let path = match self {
             Self::Overview => "M2 2v12h12M5.5 11V8M8.5 11V4.5M11.5 11V6.5",
             Self::Sessions => "M2.5 4h.01M2.5 8h.01M2.5 12h.01M5.5 4H14M5.5 8H14M5.5 12H11",
@@ -48,6 +48,6 @@ impl Render for Icon {
             }
             Self::Dot => "M8 6.5a1.5 1.5 0 100 3 1.5 1.5 0 000-3z",
         };
-        html! { svg.icon viewBox="0 0 16 16" aria-hidden="true" { path d=(path) {} } }
+        output.push(html! { svg.icon viewBox="0 0 16 16" aria-hidden="true" { path d=(path) {} } });
     }
 }

@@ -2,7 +2,7 @@
 //! has come.
 
 use anyhow::Result;
-use maud::{Markup, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 use proofline_client::ErrorKind;
 use proofline_index::{Coverage, IndexError, Indexed, TenantReader};
 
@@ -69,7 +69,7 @@ impl<T> IndexPart<T> {
         }
     }
 
-    pub(crate) fn basis(&self) -> Markup {
+    pub(crate) fn basis(&self) -> Html {
         html! {
             @if let Self::Ready(result) = self {
                 @let last = result.coverage.size.saturating_sub(1);
@@ -79,7 +79,7 @@ impl<T> IndexPart<T> {
     }
 
     /// Says what the index lacks. A page shows this once, above its results.
-    pub(crate) fn notice(&self) -> Markup {
+    pub(crate) fn notice(&self) -> Html {
         let Self::Ready(Indexed { coverage, .. }) = self else {
             return html! {};
         };
@@ -118,15 +118,15 @@ impl<T> IndexPart<T> {
         }
     }
 
-    pub(crate) fn show(&self, body: impl FnOnce(&T) -> Markup) -> Markup {
+    pub(crate) fn show(&self, body: impl FnOnce(&T) -> Html) -> Html {
         match self {
             Self::Loading => html::empty("Loading…"),
             Self::Ready(result) => body(&result.value),
-            Self::Failed(error) => html! { div.behind { (error.render()) } },
+            Self::Failed(error) => html! { div.behind { (error.to_html()) } },
         }
     }
 
-    pub(crate) fn panel(&self, title: &str, body: impl FnOnce(&T) -> Markup) -> Markup {
+    pub(crate) fn panel(&self, title: &str, body: impl FnOnce(&T) -> Html) -> Html {
         html::panel(title, self.basis(), self.show(body))
     }
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use maud::{DOCTYPE, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use tempfile::NamedTempFile;
 
 pub(crate) struct LaunchFile {
@@ -80,14 +80,14 @@ impl LaunchFile {
                         input type="hidden" name="token" value=(token);
                         button autofocus { "Open the Proofline console" }
                     }
-                    script { (PreEscaped("document.forms[0].submit()")) }
+                    script { (Html::from_already_escaped_const("document.forms[0].submit()")) }
                 }
             }
         };
 
         let mut new =
             NamedTempFile::new_in(self.file.parent().context("the file has no directory")?)?;
-        new.write_all(page.0.as_bytes())?;
+        new.write_all(page.into_string().as_bytes())?;
         new.persist(&self.file)?;
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! The page layout around every screen: navigation, search, ledger status and the equivalent
 //! commands.
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use proofline_verifier::{VerifiedCheckpoint, escape};
 use proofline_views::clock::SECOND_NS;
 
@@ -39,7 +39,7 @@ const MENU: [(&str, &str, Icon, &[&str]); 12] = [
 #[derive(Default)]
 pub(crate) struct PageContent {
     pub(crate) title: String,
-    pub(crate) body: Markup,
+    pub(crate) body: Html,
     /// The CLI commands that give the same result.
     pub(crate) lines: Vec<CommandLine>,
 }
@@ -69,7 +69,7 @@ pub(crate) enum StreamStatus {
     Static,
 }
 
-fn document(title: &str, body: Markup) -> Markup {
+fn document(title: &str, body: Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -87,7 +87,7 @@ fn document(title: &str, body: Markup) -> Markup {
 }
 
 /// The page of a personal console for a browser without a session.
-pub(crate) fn closed(port: u16) -> Markup {
+pub(crate) fn closed(port: u16) -> Html {
     let port = if port == proofline_util::console::PORT {
         String::new()
     } else {
@@ -117,17 +117,17 @@ pub(crate) fn closed(port: u16) -> Markup {
 }
 
 /// The page of a shared console for a browser without a session.
-pub(crate) fn sign_in(title: &str, lead: &str, address: &str) -> Markup {
+pub(crate) fn sign_in(title: &str, lead: &str, address: &str) -> Html {
     bare(title, lead, Some(("Sign in", address)), &html! {})
 }
 
 /// A page without the menu, for somebody who has signed in. `button` is a label and an address.
-pub(crate) fn notice(title: &str, lead: &str, button: Option<(&str, &str)>) -> Markup {
+pub(crate) fn notice(title: &str, lead: &str, button: Option<(&str, &str)>) -> Html {
     let sign_out = html! { form method="post" action="/sign-out" { button { "Sign out" } } };
     bare(title, lead, button, &sign_out)
 }
 
-fn bare(title: &str, lead: &str, button: Option<(&str, &str)>, extra: &Markup) -> Markup {
+fn bare(title: &str, lead: &str, button: Option<(&str, &str)>, extra: &Html) -> Html {
     let body = html! {
         body {
             main.closed {
@@ -144,7 +144,7 @@ fn bare(title: &str, lead: &str, button: Option<(&str, &str)>, extra: &Markup) -
     document(title, body)
 }
 
-pub(crate) fn failure(at: &RequestContext, title: &str, problem: PageError) -> Markup {
+pub(crate) fn failure(at: &RequestContext, title: &str, problem: PageError) -> Html {
     let shown = PageContent {
         title: title.to_owned(),
         body: html::note(Tone::Open, text(&problem.text)),
@@ -157,7 +157,7 @@ pub(crate) fn failure(at: &RequestContext, title: &str, problem: PageError) -> M
     page(at, &shown, &status)
 }
 
-pub(crate) fn page(at: &RequestContext, page: &PageContent, status: &ViewStatus) -> Markup {
+pub(crate) fn page(at: &RequestContext, page: &PageContent, status: &ViewStatus) -> Html {
     let this_view = at.query.without(&["view"]).and("view", &at.view);
     let updates = (!at.view.is_empty()).then(|| at.address("/live", &this_view));
 
@@ -210,7 +210,7 @@ pub(crate) fn page(at: &RequestContext, page: &PageContent, status: &ViewStatus)
     document(&page.title, body)
 }
 
-fn top(at: &RequestContext, status: &ViewStatus) -> Markup {
+fn top(at: &RequestContext, status: &ViewStatus) -> Html {
     // A command file needs a signing key.
     let menu = MENU
         .into_iter()
@@ -256,7 +256,7 @@ fn top(at: &RequestContext, status: &ViewStatus) -> Markup {
 }
 
 /// The ledger and the tenant that the pages are about, and who has signed in.
-fn account(at: &RequestContext) -> Markup {
+fn account(at: &RequestContext) -> Html {
     html! {
         div.account {
             @if !at.tenant.is_empty() {
@@ -290,7 +290,7 @@ fn account(at: &RequestContext) -> Markup {
     }
 }
 
-fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
+fn corner(at: &RequestContext, status: &ViewStatus) -> Html {
     // The link names the ledger, so that the console of another ledger refuses it.
     let shared = at
         .query
@@ -366,7 +366,7 @@ fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
     }
 }
 
-fn foot(at: &RequestContext, lines: &[CommandLine]) -> Markup {
+fn foot(at: &RequestContext, lines: &[CommandLine]) -> Html {
     let path = &at.connection().profile.path;
     let is_named = at.reader.person.is_none() && at.console.default_profile.as_ref() != Some(path);
     let profile = if is_named {

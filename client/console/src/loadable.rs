@@ -1,7 +1,7 @@
 //! The parts of a page that load separately, and the errors that they end with.
 
 use anyhow::Result;
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use proofline_client::ErrorKind;
 use proofline_views::{WithBasis, error};
 
@@ -17,8 +17,8 @@ pub(crate) struct PageError {
     pub(crate) text: String,
 }
 
-impl Render for PageError {
-    fn render(&self) -> Markup {
+impl ToHtml for PageError {
+    fn append_html_to(&self, output: &mut maud::Output) {
         let (tone, lead) = match self.kind {
             ErrorKind::ProvenWrong => (Tone::Bad, "Proven wrong. "),
             ErrorKind::Denied => (Tone::Plain, "Access denied. "),
@@ -26,13 +26,13 @@ impl Render for PageError {
                 (Tone::Open, "Could not load. ")
             }
         };
-        html::note(
+        output.push(html::note(
             tone,
             html! {
                 strong { (lead) }
                 (text(&self.text))
             },
-        )
+        ));
     }
 }
 
@@ -62,7 +62,7 @@ impl<T> Loadable<T> {
         }
     }
 
-    pub(crate) fn basis(&self) -> Markup {
+    pub(crate) fn basis(&self) -> Html {
         html! {
             @if let Self::Ready(result) = self {
                 span.basis { (html::basis(&result.basis)) }
@@ -70,15 +70,15 @@ impl<T> Loadable<T> {
         }
     }
 
-    pub(crate) fn show(&self, body: impl FnOnce(&T) -> Markup) -> Markup {
+    pub(crate) fn show(&self, body: impl FnOnce(&T) -> Html) -> Html {
         match self {
             Self::Loading => html::empty("Loading…"),
             Self::Ready(result) => body(result),
-            Self::Failed(error) => error.render(),
+            Self::Failed(error) => error.to_html(),
         }
     }
 
-    pub(crate) fn panel(&self, title: &str, body: impl FnOnce(&T) -> Markup) -> Markup {
+    pub(crate) fn panel(&self, title: &str, body: impl FnOnce(&T) -> Html) -> Html {
         html::panel(title, self.basis(), self.show(body))
     }
 }

@@ -24,7 +24,7 @@ const ID_HEADINGS: [&str; 7] = [
     "emailaddress",
     "mail",
 ];
-const DELIMITERS: [u8; 3] = [b',', b';', b'\t'];
+const DELIMITERS: [u8; 3] = *b",;\t";
 /// A pseudonym key that arrives later is used after this long.
 const PSEUDONYMS_CACHE_TTL: Duration = Duration::from_mins(5);
 

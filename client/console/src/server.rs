@@ -122,7 +122,11 @@ impl Site {
 }
 
 fn failed(at: &RequestContext, status: StatusCode, title: &str, error: anyhow::Error) -> Response {
-    (status, Html(layout::failure(at, title, at.error(&error)).0)).into_response()
+    (
+        status,
+        Html(layout::failure(at, title, at.error(&error)).into_string()),
+    )
+        .into_response()
 }
 
 async fn page(site: Site, uri: Uri) -> Response {
@@ -203,7 +207,7 @@ async fn page(site: Site, uri: Uri) -> Response {
         )
         .await,
     );
-    Html(view.render(&at).0).into_response()
+    Html(view.render(&at).into_string()).into_response()
 }
 
 /// Sends the whole page again whenever it has changed.
@@ -232,7 +236,7 @@ async fn live(site: Site, uri: Uri) -> Response {
                 };
                 sleep(pause).await;
                 status.changed().await.ok()?;
-                let page = watcher.0.render(&at).0;
+                let page = watcher.0.render(&at).into_string();
                 if page != sent {
                     let event =
                         Event::default().data(serde_json::Value::from(page.as_str()).to_string());

@@ -7,7 +7,7 @@ use proofline_views::approval::{PARTIAL_APPROVAL_LIFE, Signers};
 use std::{sync::Mutex, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_client::{Signatory, is_locked, read_key_with, sign_command};
 use proofline_proto::v1::{self, command::Action};
 use proofline_util::clock;
@@ -80,9 +80,9 @@ fn signer(at: &RequestContext) -> Result<&SignerKey> {
 pub(crate) fn form(
     at: &RequestContext,
     action: Option<&Action>,
-    extra: Markup,
+    extra: Html,
     button: &str,
-) -> Markup {
+) -> Html {
     let signer = if at.reader.person.is_some() {
         passkey::signing(at, action).map(|_| None)
     } else {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_proto::v1::{self, Dimension};
 use proofline_views::targets::{AccessClass, CreatedCredential, TargetAccess, TargetReport};
 
@@ -29,7 +29,7 @@ fn timed_out() -> TargetReport {
 }
 
 /// Shows a class by its name, or that a call was not seen.
-pub(crate) fn class(name: &str) -> Markup {
+pub(crate) fn class(name: &str) -> Html {
     let label = name.replace('-', " ");
     match AccessClass::ALL.into_iter().find(|it| it.name() == name) {
         None => html! { span.muted { (label) } },
@@ -42,7 +42,7 @@ pub(crate) fn class(name: &str) -> Markup {
 }
 
 /// Names the agent, or else the identity that a target knows.
-pub(crate) fn actor(at: &RequestContext, agent: &str, issuer: &str, subject: &str) -> Markup {
+pub(crate) fn actor(at: &RequestContext, agent: &str, issuer: &str, subject: &str) -> Html {
     let identity = v1::Principal {
         issuer: issuer.to_owned(),
         subject: subject.to_owned(),
@@ -62,7 +62,7 @@ pub(crate) fn actor(at: &RequestContext, agent: &str, issuer: &str, subject: &st
 }
 
 /// Says how far the logs reach.
-pub(crate) fn sources(report: &TargetReport) -> Markup {
+pub(crate) fn sources(report: &TargetReport) -> Html {
     html! {
         @if let Some(gap) = &report.gap {
             (html::note(Tone::Open, text(&format!("The targets' records are incomplete: {gap}."))))
@@ -73,7 +73,7 @@ pub(crate) fn sources(report: &TargetReport) -> Markup {
     }
 }
 
-pub(crate) fn report(at: &RequestContext, report: &TargetReport) -> Markup {
+pub(crate) fn report(at: &RequestContext, report: &TargetReport) -> Html {
     html! {
         @if !report.created_credentials.is_empty() {
             (credentials(at, &report.created_credentials))
@@ -84,7 +84,7 @@ pub(crate) fn report(at: &RequestContext, report: &TargetReport) -> Markup {
     }
 }
 
-fn accesses(at: &RequestContext, all: &[TargetAccess]) -> Markup {
+fn accesses(at: &RequestContext, all: &[TargetAccess]) -> Html {
     let rows = html! {
         @for access in all.iter().take(ROWS_MAX) {
             tr {
@@ -107,7 +107,7 @@ fn accesses(at: &RequestContext, all: &[TargetAccess]) -> Markup {
     }
 }
 
-fn credentials(at: &RequestContext, all: &[CreatedCredential]) -> Markup {
+fn credentials(at: &RequestContext, all: &[CreatedCredential]) -> Html {
     let mut longest_first: Vec<_> = all.iter().collect();
     longest_first
         .sort_by_key(|it| std::cmp::Reverse(it.expires_unix_ns.map_or(u64::MAX, |end| end.0)));

@@ -1,7 +1,7 @@
 //! Runs the lineage query of a page, and renders its status and its rows.
 
 use anyhow::{Result, ensure};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_client::ErrorKind;
 use proofline_proto::v1::{self, Dimension, LineageDirection};
 use proofline_verifier::{DEPTH_MAX, LogEntry, describe::Quantities};
@@ -247,7 +247,7 @@ impl LineageTrace {
     }
 
     /// Renders the number of calls of some sessions, and of those in each state.
-    pub(crate) fn call_counts(&self, is_wanted: impl Fn(&str) -> bool) -> Markup {
+    pub(crate) fn call_counts(&self, is_wanted: impl Fn(&str) -> bool) -> Html {
         let counts = self.states(&is_wanted);
         let calls = self.calls().iter().filter(|it| is_wanted(&it.session));
         let rows = calls.filter_map(|it| {
@@ -276,7 +276,7 @@ impl LineageTrace {
         }
     }
 
-    pub(crate) fn basis(&self) -> Markup {
+    pub(crate) fn basis(&self) -> Html {
         html! {
             span.basis {
                 @match &self.proof {
@@ -305,7 +305,7 @@ impl LineageTrace {
     }
 
     /// Renders the reason why the result is incomplete.
-    pub(crate) fn problems(&self) -> Markup {
+    pub(crate) fn problems(&self) -> Html {
         html! {
             @match &self.proof {
                 ProofStatus::Incomplete(_, why) => (html::note(
@@ -327,7 +327,7 @@ impl LineageTrace {
         at: &RequestContext,
         action: &WithBasis<Action<'_>>,
         names_session: bool,
-    ) -> Markup {
+    ) -> Html {
         let entry = action.entry;
         let missing = if names_session {
             "–"
@@ -357,12 +357,7 @@ impl LineageTrace {
     }
 
     /// Renders how an action ended, or `missing` if it should have an outcome.
-    pub(crate) fn outcome(
-        &self,
-        at: &RequestContext,
-        action: &Action<'_>,
-        missing: &str,
-    ) -> Markup {
+    pub(crate) fn outcome(&self, at: &RequestContext, action: &Action<'_>, missing: &str) -> Html {
         html! {
             @if let Some(outcome) = &action.outcome {
                 (words(outcome.report.status())) " " (text(&outcome.report.error_type))
@@ -381,12 +376,12 @@ impl LineageTrace {
 }
 
 /// The table of rows that name their session.
-pub(crate) fn entry_table(none: &str, rows: Markup) -> Markup {
+pub(crate) fn entry_table(none: &str, rows: Html) -> Html {
     let headings = ["Entry", "Time", "Session", "Event", "State", "Outcome"];
     html::brief_table(&headings, &["Time", "Session"], none, rows)
 }
 
-fn unverified(basis: &Basis) -> Markup {
+fn unverified(basis: &Basis) -> Html {
     html! {
         @if !basis.is_verified() {
             " "

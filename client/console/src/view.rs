@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::Result;
-use maud::Markup;
+use maud::Html;
 use proofline_verifier::LogEntry;
 use proofline_views::entry::TenantStream;
 use tokio::{
@@ -271,7 +271,7 @@ impl ViewHandle {
         Ok(read.await?)
     }
 
-    pub(crate) fn render(&self, at: &RequestContext) -> Markup {
+    pub(crate) fn render(&self, at: &RequestContext) -> Html {
         let status = self.status.borrow().clone();
         layout::page(at, &(self.show)(at), &status)
     }

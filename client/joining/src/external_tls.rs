@@ -11,7 +11,6 @@ use proofline_client::read_text;
 use rustls::{
     RootCertStore,
     client::{verify_server_cert_signed_by_trust_anchor, verify_server_name},
-    crypto::ring,
     server::{ParsedCertificate, WebPkiClientVerifier},
     sign::CertifiedKey,
 };
@@ -83,7 +82,7 @@ impl TlsDirectory {
 
     /// Returns the leaf certificate.
     fn verify(&self, usage: CertificateUsage, hosts: &[String]) -> Result<CertificateDer<'static>> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = proofline_client::tls_provider();
         let problem = |what: &str| format!("{} {what}", self.certificate().display());
 
         let chain = read_certificates(&self.certificate())?;

@@ -54,6 +54,7 @@ pub mod tokens;
 pub use proofline_proto::Reason;
 pub use proofline_text::text_file::{read_text, read_text_from};
 
+pub use connection::certificate::tls_provider;
 pub use error_kind::{ErrorKind, OperationError, is_later_release};
 #[doc(inline)]
 pub use proofline_util::durable::{IfExists, write_file};

@@ -119,7 +119,7 @@ LEAVES = [
     *(lambda text=text: float(text) for text in ("nan", "inf")),
     *(lambda text=text: decimal.Decimal(text) for text in ("1", "1.0")),
     *(
-        lambda keys=keys: dict(zip(keys, "ab"))
+        lambda keys=keys: dict(zip(keys, "ab", strict=False))
         for keys in ([1], ["1"], [True], [(1,)], ["(1,)"], [1, "1"], ["1", 1])
     ),
     *(lambda kind=kind: kind([1]) for kind in (bytes, bytearray, set, frozenset)),
@@ -216,7 +216,7 @@ def random_json(rng, depth):
     return (
         items
         if rng.random() < 0.5
-        else dict(zip(("self", "$digest", "arguments"), items))
+        else dict(zip(("self", "$digest", "arguments"), items, strict=False))
     )
 
 
@@ -260,6 +260,16 @@ def test_approvers_see_public_attributes():
 def relay():
     with Double({"pay": "require_approval"}) as double:
         yield double
+
+
+def test_annotations_need_not_be_defined_at_run_time(relay):
+    def read(order: OnlyForTypeCheckers, config: RunnableConfig):  # noqa: F821
+        return order
+
+    for function in (read, functools.partial(read, config={"thread_id": 1})):
+        tool = guarded(session="run-1", relay=relay.client(), tool="read")(function)
+        assert tool(7, config={"thread_id": 1}) == 7
+        assert relay.questions[-1]["arguments"] == {"order": 7}
 
 
 def test_connection_argument_cannot_be_approved(relay):

@@ -84,8 +84,12 @@ function kinds(requests: readonly Received[]): Kind[] {
   return requests.map(({ kind }) => kind);
 }
 
-async function nextWarning(): Promise<string> {
-  return ((await once(process, "warning"))[0] as Error).message;
+function nextWarning(): Promise<string> {
+  return new Promise((resolve) => {
+    process.once("warning", ({ message }) => {
+      resolve(message);
+    });
+  });
 }
 
 test("a request is retried under the same id", async (context) => {

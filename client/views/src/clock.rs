@@ -12,7 +12,7 @@ pub fn parse_time(text: &str) -> Option<u64> {
 }
 
 fn parse_time_at(text: &str, now: Timestamp) -> Option<u64> {
-    let now = now.to_zoned(TimeZone::UTC);
+    let now = now.to_zoned_datetime(TimeZone::UTC);
     let in_utc = || {
         TimeZone::UTC
             .to_timestamp(text.parse::<DateTime>().ok()?)

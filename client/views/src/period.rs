@@ -16,7 +16,7 @@ impl Period {
     pub fn recent_quarters(now_unix_ns: u64) -> impl Iterator<Item = String> {
         let now = jiff::Timestamp::from_nanosecond(now_unix_ns.into())
             .unwrap_or_default()
-            .to_zoned(TimeZone::UTC);
+            .to_zoned_datetime(TimeZone::UTC);
         (0..=i32::from(now.year()) * 4 + i32::from(now.month() - 1) / 3)
             .rev()
             .map(|quarter| format!("{}-Q{}", quarter / 4, quarter % 4 + 1))
@@ -45,7 +45,7 @@ impl Period {
         let from = Date::new(year.parse().ok()?, first_month, 1).ok()?;
 
         let unix_ns = |day: Date| {
-            let midnight = day.to_zoned(TimeZone::UTC).ok()?.timestamp();
+            let midnight = day.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp();
             u64::try_from(midnight.as_nanosecond())
                 .ok()
                 .filter(|unix_ns| *unix_ns > 0)

@@ -11,13 +11,12 @@ pub mod tls;
 use std::{
     env,
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
 use hyper_util::client::proxy::matcher::Matcher;
 use proofline_util::host;
 use reqwest::{Client, ClientBuilder, Proxy, Url, redirect};
-use rustls::{ClientConfig, RootCertStore, crypto::ring};
+use rustls::{ClientConfig, RootCertStore};
 use thiserror::Error;
 
 /// Whom a client calls.
@@ -119,7 +118,7 @@ pub fn client_builder(
 
 /// Returns the TLS settings of [`client_builder`], for a caller that changes them.
 pub fn tls_config(roots: Roots<'_>) -> Result<ClientConfig, PolicyError> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(tls::provider())
         .with_safe_default_protocol_versions()?;
     let mut config = builder
         .with_root_certificates(roots.load()?)
@@ -169,7 +168,7 @@ fn web_proxy(variable: impl Fn(&str) -> Option<String>) -> Result<Proxy, PolicyE
     let matcher = Matcher::builder()
         .all("http://proxy.invalid")
         .no(exceptions)
-        .build();
+        .build_lossy();
     let is_excepted = move |url: &Url| {
         url.as_str()
             .parse()

@@ -9,7 +9,10 @@ use std::{
 };
 
 use proofline_text::text_file::read_lines;
-use rustls::{ServerConfig, crypto::ring};
+use rustls::{
+    ServerConfig,
+    crypto::{CryptoProvider, ring},
+};
 use rustls_pki_types::{
     CertificateDer, PrivateKeyDer,
     pem::{self, PemObject as _},
@@ -80,7 +83,7 @@ impl LoadedCertificate {
             error => CertificateError::Unreadable(key.to_owned(), error),
         })?;
 
-        let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
             .map_err(|error| CertificateError::Refused(certificate.to_owned(), error))?;
@@ -177,6 +180,15 @@ fn stamps(files: &[PathBuf]) -> FileStamps {
         Some((metadata.modified().ok()?, metadata.len()))
     };
     files.iter().map(stamp).collect()
+}
+
+/// Returns the cryptography for TLS.
+#[expect(
+    deprecated,
+    reason = "it has no post-quantum key exchange: see docs/internals/decisions.md#tls-on-ring"
+)]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
 }
 
 #[cfg(test)]

@@ -5,3 +5,4 @@
 pub mod shell;
 pub mod terminal;
 pub mod text_file;
+pub mod unicode;

@@ -1,4 +1,7 @@
-//! Escapes untrusted text for terminals.
+//! Escapes untrusted text for terminals. The tables of audit packs use it too, so its results must
+//! never change.
+
+use crate::unicode::{self, Class};
 
 /// More combining marks in a row could cover the lines around them.
 const MARKS_MAX: usize = 4;
@@ -20,8 +23,9 @@ pub fn escape_json(document: &str) -> String {
 /// Escapes what could move the cursor, hide text or reverse its direction. Everything else stays as
 /// it is, backslashes too, so escaping twice changes nothing.
 pub fn escape(text: &str) -> String {
-    escape_with(text, |safe, character| {
-        safe.extend(character.escape_debug())
+    escape_with(text, |safe, character| match character {
+        '\0' => safe.push_str(r"\0"),
+        _ => safe.extend(character.escape_default()),
     })
 }
 
@@ -30,9 +34,10 @@ fn escape_with(text: &str, write_escaped: impl Fn(&mut String, char)) -> String 
     // The letter that marks may follow, and how many have.
     let mut base: Option<(char, usize)> = None;
     for character in text.chars() {
-        if character.is_ascii_graphic() || character.escape_debug().len() == 1 {
+        let class = unicode::class(character);
+        if matches!(class, Class::Letter | Class::Symbol) {
             safe.push(character);
-            base = character.is_alphanumeric().then_some((character, 0));
+            base = (class == Class::Letter).then_some((character, 0));
         } else if let Some((_, marks)) = base
             .as_mut()
             .filter(|(letter, marks)| *marks < MARKS_MAX && belongs_to(*letter, character))
@@ -58,8 +63,7 @@ fn belongs_to(letter: char, character: char) -> bool {
         | '\u{180b}'..='\u{180f}'
         | '\u{fe00}'..='\u{fe0f}'
         | '\u{e0000}'..='\u{e0fff}' => false,
-        // After the start of a text, only unprintable characters are escaped.
-        _ => String::from_iter(['a', character]).escape_debug().count() == 2,
+        _ => unicode::class(character) != Class::Unprintable,
     }
 }
 
@@ -96,6 +100,20 @@ mod tests {
         for (text, escaped) in cases {
             assert_eq!([escape(text), escape(escaped)], [escaped; 2]);
         }
+    }
+
+    /// The checksum is of what release 0.6.0 gives.
+    #[test]
+    fn every_character_is_escaped_as_in_released_packs() {
+        let mut checksum = 0_u64;
+        for character in '\0'..=char::MAX {
+            let text = String::from_iter([character, '\u{301}', 'a', character]);
+            let is_alphanumeric = u8::from(unicode::is_alphanumeric(character));
+            for byte in escape(&text).bytes().chain([is_alphanumeric]) {
+                checksum = checksum.wrapping_mul(31).wrapping_add(byte.into());
+            }
+        }
+        assert_eq!(checksum, 0x1db7_4e3b_a94b_1706);
     }
 
     #[test]

@@ -93,7 +93,7 @@ impl ApprovalRequest {
 
         let digest = approval_digest(&event.tenant_id, &session.session_id, agent, intent);
         let mut key = key::scoped(&event.tenant_id, &session.session_id);
-        key.extend_from_slice(&digest.0);
+        key.extend(&digest.0);
         let row = writes
             .read::<ApprovalRow>(Table::Approvals, &key)?
             .unwrap_or_else(|| ApprovalRow {
@@ -211,7 +211,7 @@ impl ApprovalRequest {
 /// apply version 3 it is overwritten.
 fn superseded_key(key: &RowKey, intent_index: u64) -> RowKey {
     let mut superseded = key.clone();
-    superseded.extend_from_slice(&intent_index.to_be_bytes());
+    superseded.extend(intent_index.to_be_bytes());
     superseded
 }
 
@@ -234,7 +234,7 @@ pub(crate) fn is_pending(
     action_digest: &[u8],
 ) -> Result<bool, StoreFault> {
     let mut key = key::scoped(&event.tenant_id, event.session_id());
-    key.extend_from_slice(action_digest);
+    key.extend(action_digest);
     let row = writes.read::<ApprovalRow>(Table::Approvals, &key)?;
     Ok(row.is_some_and(|row| {
         row.verdict() == v1::Verdict::Unspecified && !is_lapsed(&row, log.now(), log.version)
@@ -276,7 +276,7 @@ pub(crate) fn opened_request(
     }
 
     let mut key = key::scoped(&event.tenant_id, &session.session_id);
-    key.extend_from_slice(action_digest);
+    key.extend(action_digest);
     Ok(writes
         .read::<ApprovalRow>(Table::Approvals, &key)?
         .filter(|row| row.intent_index == index.0)

@@ -483,7 +483,7 @@ fn push_named(key: &mut RowKey, kind: TargetKind, id: &str) {
 
 fn row_key(target: &v1::Target, hold: u64) -> RowKey {
     let mut key = target_key(&target.tenant_id, target.kind(), &target.id);
-    key.extend_from_slice(&hold.to_be_bytes());
+    key.extend(hold.to_be_bytes());
     key
 }
 

@@ -31,9 +31,9 @@ use crate::storage::writes::WriteSet;
 /// ledger.
 pub fn message_id(origin: &str, entry: EntryIndex, outlet: &str, ordinal: u32) -> String {
     let mut input = key::text(proofline_proto::logs::split(origin).0);
-    input.extend_from_slice(&key::entry(entry));
+    input.extend(&key::entry(entry));
     key::push_text(&mut input, outlet);
-    input.extend_from_slice(&ordinal.to_be_bytes());
+    input.extend(ordinal.to_be_bytes());
     let digest = Sha256::digest(&input);
     digest
         .iter()

@@ -95,7 +95,7 @@ fn is_subject(tenant: &str, issuer: &str, subject: &str) -> bool {
 
 /// Returns issuer and subject of the first subjects that the commitments of an event name, each
 /// once.
-fn first_named(event: &v1::Event) -> SmallVec<[(&str, &str); 4]> {
+fn first_named(event: &v1::Event) -> SmallVec<(&str, &str), 4> {
     let mut found = SmallVec::new();
     for (issuer, subject) in event
         .payloads

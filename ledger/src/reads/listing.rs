@@ -380,7 +380,7 @@ pub fn sessions(
             limit - found.len(),
         )?;
         let Some(last) = rows.last() else { break };
-        from = next_key(RowKey::from_slice(&last.key));
+        from = next_key(RowKey::from(&last.key[..]));
 
         for row in &rows {
             let binding: SessionRow = decode(Table::Sessions, &row.key, &row.value)?;

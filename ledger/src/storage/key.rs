@@ -10,7 +10,7 @@ use crate::ids::{EntryIndex, Epoch, Lane, Position, Sequence, SessionOrdinal, Un
 pub(crate) const SINGLE: &[u8] = b"";
 
 /// A lookup key. Most are stored inline, without allocation.
-pub(crate) type RowKey = SmallVec<[u8; SHORT_BYTES]>;
+pub(crate) type RowKey = SmallVec<u8, SHORT_BYTES>;
 
 /// The longest key that is stored inline.
 const SHORT_BYTES: usize = 96;
@@ -27,7 +27,9 @@ pub(crate) fn join(pieces: &[&[u8]]) -> RowKey {
         unused = rest;
     }
     let length = SHORT_BYTES - unused.len();
-    RowKey::from_buf_and_len(short, length)
+    let mut key = RowKey::from(short);
+    key.truncate(length);
+    key
 }
 
 /// The length prefix of a string. Identifiers are limited to ID_BYTES_MAX on input.
@@ -37,8 +39,8 @@ pub(crate) fn length(text: &str) -> [u8; 2] {
 }
 
 pub(crate) fn push_text(key: &mut RowKey, text: &str) {
-    key.extend_from_slice(&length(text));
-    key.extend_from_slice(text.as_bytes());
+    key.extend(length(text));
+    key.extend(text.as_bytes());
 }
 
 pub(crate) fn text(one: &str) -> RowKey {
@@ -83,13 +85,13 @@ pub(crate) fn last_entry(log: u32) -> RowKey {
 
 pub(crate) fn lane(collector: &str, lane: Lane) -> RowKey {
     let mut key = text(collector);
-    key.extend_from_slice(&lane.0.to_be_bytes());
+    key.extend(lane.0.to_be_bytes());
     key
 }
 
 pub(crate) fn lane_epoch(collector: &str, lane_id: Lane, epoch: Epoch) -> RowKey {
     let mut key = lane(collector, lane_id);
-    key.extend_from_slice(&epoch.0.to_be_bytes());
+    key.extend(epoch.0.to_be_bytes());
     key
 }
 
@@ -100,7 +102,7 @@ pub(crate) fn statement(
     sequence: Sequence,
 ) -> RowKey {
     let mut key = lane_epoch(collector, lane_id, epoch);
-    key.extend_from_slice(&sequence.0.to_be_bytes());
+    key.extend(sequence.0.to_be_bytes());
     key
 }
 
@@ -138,14 +140,14 @@ pub(crate) fn command_nonce(expires: UnixNanos, nonce: &[u8]) -> Vec<u8> {
 
 pub(crate) fn command(subject: &str, index: EntryIndex) -> RowKey {
     let mut key = text(subject);
-    key.extend_from_slice(&index.0.to_be_bytes());
+    key.extend(index.0.to_be_bytes());
     key
 }
 
 /// The key prefix of an identity's grants of one role, for all tenants.
 pub(crate) fn grants(spiffe_id: &str, role: i32) -> RowKey {
     let mut key = text(spiffe_id);
-    key.extend_from_slice(&role.to_be_bytes());
+    key.extend(role.to_be_bytes());
     key
 }
 
@@ -174,8 +176,8 @@ fn split_text(key: &[u8]) -> Option<(String, &[u8])> {
 /// messages.
 pub(crate) fn outbox(outlet: &str, index: EntryIndex, ordinal: u32) -> RowKey {
     let mut key = text(outlet);
-    key.extend_from_slice(&index.0.to_be_bytes());
-    key.extend_from_slice(&ordinal.to_be_bytes());
+    key.extend(index.0.to_be_bytes());
+    key.extend(ordinal.to_be_bytes());
     key
 }
 
@@ -195,7 +197,7 @@ pub(crate) fn after_containment(containment: u64, index: EntryIndex) -> [u8; 16]
 
 pub(crate) fn delivery(outlet: &str, index: EntryIndex) -> RowKey {
     let mut key = text(outlet);
-    key.extend_from_slice(&index.0.to_be_bytes());
+    key.extend(index.0.to_be_bytes());
     key
 }
 
@@ -211,14 +213,14 @@ pub(crate) fn key_hash(hashed_key: &Hash, level: u8, number: u64) -> Vec<u8> {
 
 /// Returns the exclusive upper bound of all keys that begin with `prefix`.
 pub(crate) fn prefix_end(prefix: &[u8]) -> RowKey {
-    let mut key = RowKey::from_slice(prefix);
+    let mut key = RowKey::from(prefix);
     while let Some(last) = key.pop() {
         if last < u8::MAX {
             key.push(last + 1);
             return key;
         }
     }
-    RowKey::from_elem(u8::MAX, 64)
+    RowKey::from([u8::MAX; 64])
 }
 
 #[cfg(test)]

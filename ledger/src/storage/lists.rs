@@ -79,7 +79,7 @@ impl ListPosition<'_> {
 
     pub(crate) fn key(&self) -> RowKey {
         let mut key = self.range();
-        key.extend_from_slice(&self.number.to_be_bytes());
+        key.extend(self.number.to_be_bytes());
         key
     }
 

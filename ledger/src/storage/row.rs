@@ -538,9 +538,7 @@ pub(crate) fn join(hashes: &[Hash]) -> Vec<u8> {
 
 /// Splits a value into hashes; `None` when its length is no multiple of 32.
 pub(crate) fn split(bytes: &[u8]) -> Option<Vec<Hash>> {
-    let chunks = bytes.chunks_exact(32);
-    if !chunks.remainder().is_empty() {
-        return None;
-    }
-    chunks.map(Hash::from_slice).collect()
+    let (chunks, rest) = bytes.as_chunks();
+    rest.is_empty()
+        .then(|| chunks.iter().copied().map(Hash).collect())
 }

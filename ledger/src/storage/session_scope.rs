@@ -20,7 +20,7 @@ struct StoredScope {
 
 /// Returns the prefix of the session with the key `session`, given what its counters have stored.
 pub(crate) fn scope_key(session: &[u8], stored: &[u8]) -> RowKey {
-    RowKey::from_slice(if stored.is_empty() { session } else { stored })
+    RowKey::from(if stored.is_empty() { session } else { stored })
 }
 
 /// Returns the prefix of a session, during an apply.

@@ -69,7 +69,7 @@ fn interleaved(events: u64, sessions: u64) -> (MapStore, Vec<(String, BTreeSet<M
         };
         let (session, tool) = (
             draw(0, 1 + number * sessions / events),
-            Some(draw(1, 40)).filter(|_| number < events - 20),
+            (number < events - 20).then_some(draw(1, 40)),
         );
         let event = event(
             number,

@@ -176,7 +176,7 @@ fn directory(answer: &ProbeResponse) -> Option<String> {
         .status
         .as_ref()
         .is_some_and(|status| status.applied_log_index > 0);
-    Some(answer.response.directory.clone()).filter(|_| has_log)
+    has_log.then(|| answer.response.directory.clone())
 }
 
 async fn round(peers: &Peers) -> Vec<(u64, Result<ProbeResponse, String>)> {

@@ -139,9 +139,9 @@ fn command_line(arguments: &Value) -> Option<String> {
 
 fn quoted(word: &str) -> String {
     let is_plain = !word.is_empty()
-        && word
-            .chars()
-            .all(|character| character.is_alphanumeric() || "-_./=:,@%+".contains(character));
+        && word.chars().all(|character| {
+            proofline_text::unicode::is_alphanumeric(character) || "-_./=:,@%+".contains(character)
+        });
     if is_plain {
         word.to_owned()
     } else {

@@ -111,7 +111,7 @@ fn contents(begins: &[u8], input: Box<dyn BufRead>) -> Result<FileContents> {
         && (after_length.starts_with(ZSTD)
             || after_length
                 .first()
-                .is_some_and(|byte| [b'\n', b'{'].contains(byte)))
+                .is_some_and(|byte| b"\n{".contains(byte)))
     {
         return Ok(FileContents::Messages(input));
     }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the pinned coding agents, and runs the tests against them in a sandbox. Needs root, Node.js 20 and Python 3.10.
+# Installs the pinned coding agents, and runs the tests against them in a sandbox. Needs root, Node.js and Python.
 #
 #   run.sh PROGRAMS [ARGUMENTS OF UNITTEST]
 set -euo pipefail

@@ -93,7 +93,7 @@ impl LaunchGate {
         if *token != blake3::hash(given.as_bytes()) {
             return Ok((
                 StatusCode::UNAUTHORIZED,
-                Html(layout::closed(self.launch.port).0),
+                Html(layout::closed(self.launch.port).into_string()),
             )
                 .into_response());
         }
@@ -126,7 +126,7 @@ impl LaunchGate {
         (
             StatusCode::UNAUTHORIZED,
             is_page(request).then(wanted),
-            Html(layout::closed(self.launch.port).0),
+            Html(layout::closed(self.launch.port).into_string()),
         )
             .into_response()
     }

@@ -89,7 +89,11 @@ impl SignInGate {
                     "You are still signed in at your identity provider.",
                     "/sign-in",
                 );
-                Ok(([(SET_COOKIE, cookie(SESSION, "", 0))], Html(page.0)).into_response())
+                Ok((
+                    [(SET_COOKIE, cookie(SESSION, "", 0))],
+                    Html(page.into_string()),
+                )
+                    .into_response())
             }
             (path, Some(session)) if session.only_confirms() && !path.starts_with("/confirm") => {
                 let page = layout::notice(
@@ -98,7 +102,7 @@ impl SignInGate {
                      shows you.",
                     None,
                 );
-                Ok((StatusCode::FORBIDDEN, Html(page.0)).into_response())
+                Ok((StatusCode::FORBIDDEN, Html(page.into_string())).into_response())
             }
             (_, Some(session)) => return Ok(session),
             (_, None) => Ok(unauthorized(request)),
@@ -108,7 +112,7 @@ impl SignInGate {
             let problem = in_one_line(&error);
             anstream::eprintln!("a sign-in failed: {}", escape(&problem));
             let page = layout::sign_in("Sign-in failed", &sentence(&problem), "/sign-in");
-            (StatusCode::FORBIDDEN, Html(page.0)).into_response()
+            (StatusCode::FORBIDDEN, Html(page.into_string())).into_response()
         }))
     }
 
@@ -241,7 +245,7 @@ fn unauthorized(request: &Request) -> Response {
     (
         StatusCode::UNAUTHORIZED,
         onward,
-        Html(layout::sign_in("Sign in", lead, &address).0),
+        Html(layout::sign_in("Sign in", lead, &address).into_string()),
     )
         .into_response()
 }

@@ -1,6 +1,6 @@
 //! The series of a chart, and the sizes and labels of their bars.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_index::Counts;
 
 pub(super) const PLOT_HEIGHT: u64 = 210;
@@ -45,7 +45,7 @@ pub(super) const NOT_BLOCKED: Series = Series {
 pub(super) const STACKED: [Series; 3] = [DENIED, HELD, NOT_BLOCKED];
 
 /// A horizontal bar of calls out of `top`, with the denied and the held ones marked.
-pub(crate) fn meter(counts: &Counts, top: u64) -> Markup {
+pub(crate) fn meter(counts: &Counts, top: u64) -> Html {
     let width = |count| scaled(count, top, 200);
     let denied = width(counts.denied);
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use anyhow::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_index::{Activity, Counts, Period};
 use proofline_proto::v1::{self, Dimension, TargetKind};
 use proofline_verifier::{
@@ -262,7 +262,7 @@ impl Screen for AgentScreen {
     }
 }
 
-fn stage(agent: &Agent) -> Markup {
+fn stage(agent: &Agent) -> Html {
     let needs_attention = matches!(
         agent.state(),
         v1::AgentState::Unregistered | v1::AgentState::Suspended
@@ -275,7 +275,7 @@ fn stage(agent: &Agent) -> Markup {
     badge(tone, words(agent.state()))
 }
 
-fn first_seen(at: &RequestContext, agent: &Agent) -> Markup {
+fn first_seen(at: &RequestContext, agent: &Agent) -> Html {
     agent.first_event().map_or_else(
         || text_or("", "never"),
         |first| html! { (time(first.unix_ns)) ", entry " (at.entry(first.index)) },
@@ -283,11 +283,7 @@ fn first_seen(at: &RequestContext, agent: &Agent) -> Markup {
 }
 
 /// Lists the busiest first.
-fn list(
-    at: &RequestContext,
-    agents: &[Agent],
-    counts: Option<&BTreeMap<String, Counts>>,
-) -> Markup {
+fn list(at: &RequestContext, agents: &[Agent], counts: Option<&BTreeMap<String, Counts>>) -> Html {
     if agents.is_empty() {
         return html::blank(
             Icon::Agent,
@@ -352,7 +348,7 @@ fn list(
     }
 }
 
-fn registration(at: &RequestContext, agent: Option<&Agent>) -> Markup {
+fn registration(at: &RequestContext, agent: Option<&Agent>) -> Html {
     let Some(agent) = agent else {
         return html::empty("Agent not found. Check the spelling and the tenant.");
     };
@@ -385,7 +381,7 @@ impl AgentScreen {
     }
 
     /// Lists the rules that matched its calls.
-    fn rules(&self, at: &RequestContext) -> Markup {
+    fn rules(&self, at: &RequestContext) -> Html {
         let mut counts = BTreeMap::<&str, u64>::new();
         for call in self.lineage.calls().iter() {
             let rules = BTreeSet::from_iter(call.reports.iter().flat_map(|it| &it.matched_rules));
@@ -408,7 +404,7 @@ impl AgentScreen {
         }
     }
 
-    fn review(&self, at: &RequestContext, known: &TenantGrants) -> Markup {
+    fn review(&self, at: &RequestContext, known: &TenantGrants) -> Html {
         let entries = self.lineage.entries.values();
         let now = Moment {
             index: u64::MAX,

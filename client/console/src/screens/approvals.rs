@@ -6,7 +6,7 @@ mod history;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_ledger::limits::APPROVAL_WAITS_NS;
 use proofline_proto::v1::{self, Dimension, TargetKind, command::Action};
 use proofline_verifier::{LogEntry, escape_json, model::Currency};
@@ -85,7 +85,7 @@ pub(super) async fn follow<S: Screen>(
     Ok(())
 }
 
-fn list(at: &RequestContext, requests: &PendingApprovals) -> Markup {
+fn list(at: &RequestContext, requests: &PendingApprovals) -> Html {
     if requests.0.is_empty() {
         return html::blank(
             Icon::Approval,
@@ -389,7 +389,7 @@ impl ApprovalsScreen {
             .chain(call)
     }
 
-    fn prompt(&self, at: &RequestContext, intent_index: u64) -> Markup {
+    fn prompt(&self, at: &RequestContext, intent_index: u64) -> Html {
         let prompt = self
             .content
             .get(intent_index)
@@ -404,7 +404,7 @@ impl ApprovalsScreen {
         }
     }
 
-    fn call(&self, at: &RequestContext, request: &Approval, call: &PendingCall) -> Markup {
+    fn call(&self, at: &RequestContext, request: &Approval, call: &PendingCall) -> Html {
         let intent = request.intent.clone().unwrap_or_default();
         let all_fields = proofline_forms::to_json("ActionIntent", &intent);
 
@@ -531,7 +531,7 @@ impl ApprovalsScreen {
         }
     }
 
-    fn session(&self, at: &RequestContext, id: &str) -> Markup {
+    fn session(&self, at: &RequestContext, id: &str) -> Html {
         let actions = || self.lineage.actions().rev();
 
         let rows = html! {
@@ -590,7 +590,7 @@ async fn is_own_call(at: &RequestContext, request: &Approval) -> bool {
     })
 }
 
-fn form(at: &RequestContext, request: &Approval, call: &PendingCall, is_own_call: bool) -> Markup {
+fn form(at: &RequestContext, request: &Approval, call: &PendingCall, is_own_call: bool) -> Html {
     let v1::Approval {
         tenant_id,
         session_id,

@@ -1,7 +1,7 @@
 //! Calls: a filter and its calls, from the index or with a proof.
 
 use anyhow::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_index::Page;
 use proofline_proto::v1::Dimension;
 use proofline_verifier::{LogEntry, model::call};
@@ -198,7 +198,7 @@ async fn find(view: &View<CallsScreen>) -> Result<Calls> {
 }
 
 impl CallsScreen {
-    fn indexed(&self, at: &RequestContext, part: &IndexPart<Page<CallRow>>) -> Markup {
+    fn indexed(&self, at: &RequestContext, part: &IndexPart<Page<CallRow>>) -> Html {
         let list = |page: &Page<CallRow>| {
             let count =
                 calls::count_in_words(page.rows.len() as u64, calls::possible_repeats(&page.rows));
@@ -225,7 +225,7 @@ impl CallsScreen {
         html! { (part.notice()) (part.panel(TITLE, list)) }
     }
 
-    fn queried(&self, at: &RequestContext, table: &CallTable) -> Markup {
+    fn queried(&self, at: &RequestContext, table: &CallTable) -> Html {
         let (basis, problem) = match &table.summary {
             None => {
                 let missing = calls::unserved_notice(&table.unserved_logs);
@@ -254,7 +254,7 @@ impl CallsScreen {
         html::panel(TITLE, html! { span.basis { (basis) } }, body)
     }
 
-    fn actions(&self, at: &RequestContext, count: &str) -> Markup {
+    fn actions(&self, at: &RequestContext, count: &str) -> Html {
         let query = at.query.without(&["view", "flash", "page", "before"]);
 
         // Only an address leads to the pseudonym that new calls carry.

@@ -7,7 +7,7 @@ use proofline_verifier::escape;
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_ledger::limits::EVENTS_PER_HOUR_DEFAULT;
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::VerifiedCheckpoint;
@@ -146,7 +146,7 @@ impl ClusterScreen {
         html::duration(self.loaded_unix_s.saturating_sub(unix_s) * SECOND_NS)
     }
 
-    fn checkpoints(&self) -> Markup {
+    fn checkpoints(&self) -> Html {
         let rows = html! {
             @for (node, checked) in &self.checkpoints {
                 tr data-key=(node) {
@@ -177,7 +177,7 @@ impl ClusterScreen {
         table(&["Node", "Checkpoint", "Age"], "Loading…", rows)
     }
 
-    fn witnesses(&self) -> Markup {
+    fn witnesses(&self) -> Html {
         let newest = self
             .checkpoints
             .values()
@@ -213,7 +213,7 @@ impl ClusterScreen {
     }
 }
 
-fn nodes(report: &ClusterStatus) -> Markup {
+fn nodes(report: &ClusterStatus) -> Html {
     let cluster = &report.status;
     let rows = html! {
         @for node in &cluster.nodes {
@@ -250,7 +250,7 @@ fn nodes(report: &ClusterStatus) -> Markup {
     }
 }
 
-fn outlets(all: &OutletList) -> Markup {
+fn outlets(all: &OutletList) -> Html {
     let rows = html! {
         @for outlet in &all.outlets {
             @let [id, _, kind, endpoint, _, pending, last] = views::outlet::row(outlet);
@@ -283,7 +283,7 @@ fn outlets(all: &OutletList) -> Markup {
     )
 }
 
-fn quotas(at: &RequestContext, collectors: &[CollectorActivity]) -> Markup {
+fn quotas(at: &RequestContext, collectors: &[CollectorActivity]) -> Html {
     let rows = html! {
         @for collector in collectors {
             @let own_quota = collector.registration.events_per_hour;
@@ -314,7 +314,7 @@ fn quotas(at: &RequestContext, collectors: &[CollectorActivity]) -> Markup {
     )
 }
 
-fn last_entry(collector: &CollectorActivity) -> Markup {
+fn last_entry(collector: &CollectorActivity) -> Html {
     if collector.count.last_unix_ns == 0 {
         text_or("", "none")
     } else {

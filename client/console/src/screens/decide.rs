@@ -1,7 +1,7 @@
 //! The preview of a command: affected sessions, outlet messages, and the form that signs it.
 
 use anyhow::{Context as _, Result, bail};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_proto::{
     feature::Feature,
     v1::{self, Dimension, TargetKind, command::Action},
@@ -434,7 +434,7 @@ impl CommandPreview {
 
     /// Returns the reason why the form cannot be shown, yet or at all. Loading a long list of
     /// sessions never delays a containment.
-    pub(super) fn blocks(&self, action: &Action) -> Option<Markup> {
+    pub(super) fn blocks(&self, action: &Action) -> Option<Html> {
         match action {
             Action::Contain(_) | Action::Release(_)
                 if matches!(self.outlets, Loadable::Loading) =>
@@ -507,7 +507,7 @@ impl CommandPreview {
     }
 
     /// The fields that some stages need besides the note.
-    fn stage_fields(&self, at: &RequestContext, command: &v1::AdvanceIncident) -> Markup {
+    fn stage_fields(&self, at: &RequestContext, command: &v1::AdvanceIncident) -> Html {
         html! {
             @if command.stage() == v1::IncidentStage::Classified {
                 fieldset {
@@ -549,7 +549,7 @@ impl CommandPreview {
         }
     }
 
-    pub(super) fn show(&self, at: &RequestContext, action: &Action) -> Markup {
+    pub(super) fn show(&self, at: &RequestContext, action: &Action) -> Html {
         html! {
             @if !self.release_effects.is_empty() {
                 (panel("Payloads", html! {}, html::notes(&self.release_effects)))
@@ -558,7 +558,7 @@ impl CommandPreview {
         }
     }
 
-    fn show_change(&self, at: &RequestContext, action: &Action) -> Markup {
+    fn show_change(&self, at: &RequestContext, action: &Action) -> Html {
         let change = self.change(at, action).unwrap_or_default();
         let Some(target) = change.targets.first() else {
             return self.in_words(action);
@@ -617,12 +617,7 @@ impl CommandPreview {
         }
     }
 
-    fn containing(
-        &self,
-        at: &RequestContext,
-        command: &v1::Contain,
-        target: &v1::Target,
-    ) -> Markup {
+    fn containing(&self, at: &RequestContext, command: &v1::Contain, target: &v1::Target) -> Html {
         html! {
             p {
                 "The ledger will deny every event of " (at.named_target(target))
@@ -671,7 +666,7 @@ impl CommandPreview {
         }
     }
 
-    fn in_words(&self, action: &Action) -> Markup {
+    fn in_words(&self, action: &Action) -> Html {
         let incident = if let Action::AdvanceIncident(command) = action {
             self.incidents
                 .get()

@@ -1,7 +1,7 @@
 //! Devices: the machines whose coding agents may be unguarded, and those that have fallen silent.
 
 use anyhow::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_views::review::{Device, SILENT_AFTER_DAYS, devices};
 
 use crate::{
@@ -43,7 +43,7 @@ impl Screen for DevicesScreen {
     }
 }
 
-fn list(at: &RequestContext, all: &[Device]) -> Markup {
+fn list(at: &RequestContext, all: &[Device]) -> Html {
     if all.is_empty() {
         return html::blank(
             Icon::Device,
@@ -72,7 +72,7 @@ fn list(at: &RequestContext, all: &[Device]) -> Markup {
     }
 }
 
-fn row(at: &RequestContext, device: &Device) -> Markup {
+fn row(at: &RequestContext, device: &Device) -> Html {
     let (issuer, subject) = proofline_views::names::split_person(&device.person);
     let person = proofline_proto::v1::Principal {
         issuer: issuer.to_owned(),

@@ -6,7 +6,7 @@ use proofline_views::clock::now_ns;
 use std::cmp::Reverse;
 
 use anyhow::{Context as _, Result};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_client::ProvenEntry;
 use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, LogEntry, LogHash, TreeHash as _, escape_json, model::call};
@@ -199,7 +199,7 @@ impl Screen for EntryScreen {
             @if self.is_action {
                 (panel("From prompt to outcome", self.lineage.basis(), self.links(at)))
             }
-            @if !content.0.is_empty() {
+            @if !crate::html::is_empty(&content) {
                 (panel(
                     "Content",
                     html! { span.basis { "Verified against the digests in the entries" } },
@@ -218,7 +218,7 @@ impl Screen for EntryScreen {
 
 impl EntryScreen {
     /// The deciding rule comes first, and the ledger's remarks are folded away.
-    fn findings(&self, entry: &LogEntry) -> Markup {
+    fn findings(&self, entry: &LogEntry) -> Html {
         let decides = |finding: &v1::Finding| self.deciding_rules.contains(&finding.rule_id);
         let (mut notable, remarks): (Vec<_>, Vec<_>) =
             call::findings(entry).partition(html::is_notable);
@@ -245,7 +245,7 @@ impl EntryScreen {
     }
 
     /// Lists what the call's other entries add.
-    fn whole_call(&self, at: &RequestContext, call: &Call) -> Markup {
+    fn whole_call(&self, at: &RequestContext, call: &Call) -> Html {
         let first = call
             .reports
             .first()
@@ -272,7 +272,7 @@ impl EntryScreen {
         }
     }
 
-    fn links(&self, at: &RequestContext) -> Markup {
+    fn links(&self, at: &RequestContext) -> Html {
         let call = self
             .proven
             .as_ref()
@@ -311,7 +311,7 @@ impl EntryScreen {
     }
 }
 
-fn proof(proven: &ProvenEntry) -> Markup {
+fn proof(proven: &ProvenEntry) -> Html {
     html! {
         dl {
             dt { "Leaf hash" }

@@ -3,7 +3,7 @@
 mod layout;
 mod model;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_proto::v1::{Classification, Dimension};
 use proofline_verifier::escape;
 use proofline_views::action::Reach;
@@ -23,7 +23,7 @@ const CHARACTER_WIDTHS: [usize; 2] = [73, 63];
 const PADDING: usize = 11;
 
 /// Returns nothing for a result without events. A folded box leads to `all`.
-pub(super) fn panel(at: &RequestContext, lineage: &LineageTrace, all: &str) -> Markup {
+pub(super) fn panel(at: &RequestContext, lineage: &LineageTrace, all: &str) -> Html {
     let graph = Graph::new(lineage);
     if graph.nodes.is_empty() {
         return html! {};
@@ -82,7 +82,7 @@ fn class(reach: Option<Reach>) -> &'static str {
     }
 }
 
-fn shape(at: &RequestContext, shape: &Shape<'_>, all: &str) -> Markup {
+fn shape(at: &RequestContext, shape: &Shape<'_>, all: &str) -> Html {
     let Shape {
         column,
         usage,

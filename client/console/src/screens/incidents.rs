@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use anyhow::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_verifier::LogEntry;
 use proofline_views::{
     self as views, Listing, containment::ContainmentIndex, incident::IncidentList,
@@ -88,7 +88,7 @@ impl Screen for IncidentsScreen {
     }
 }
 
-fn list(at: &RequestContext, incidents: &IncidentList) -> Markup {
+fn list(at: &RequestContext, incidents: &IncidentList) -> Html {
     let mut newest_first: Vec<_> = incidents.opened().collect();
     newest_first.sort_by_key(|incident| Reverse(incident.opened().map(|step| step.index)));
     if newest_first.is_empty() {
@@ -147,7 +147,7 @@ fn list(at: &RequestContext, incidents: &IncidentList) -> Markup {
     }
 }
 
-fn containments(at: &RequestContext, index: &ContainmentIndex) -> Markup {
+fn containments(at: &RequestContext, index: &ContainmentIndex) -> Html {
     let (shown, links) = at.pages("page", index.containments.len());
     let rows = html! {
         @for containment in index.containments.iter().rev().skip(shown.start).take(shown.len()) {

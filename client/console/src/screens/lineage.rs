@@ -2,7 +2,7 @@
 
 use crate::content::{ContentRequest, ContentState};
 use anyhow::{Result, ensure};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_proto::v1::event::Body;
 use proofline_verifier::DEPTH_MAX;
 use proofline_verifier::{EntryKey, LogEntry, dimension_name, model::call};
@@ -206,7 +206,7 @@ impl Screen for LineageScreen {
 }
 
 impl LineageScreen {
-    fn steps(&self, at: &RequestContext) -> Markup {
+    fn steps(&self, at: &RequestContext) -> Html {
         let (shown, links) = at.pages("keys", self.lineage.edges.len());
         let key = |key: &EntryKey| {
             html! {
@@ -251,7 +251,7 @@ impl LineageScreen {
         rows
     }
 
-    fn call_table(&self, at: &RequestContext) -> Markup {
+    fn call_table(&self, at: &RequestContext) -> Html {
         let rows = self.calls();
         if rows.is_empty() {
             let none = if self.lineage.entries.is_empty() {
@@ -272,7 +272,7 @@ impl LineageScreen {
     }
 
     /// Lists what is not the first report of a call: outcomes, prompts, accesses and commands.
-    fn other_entries(&self, at: &RequestContext) -> Markup {
+    fn other_entries(&self, at: &RequestContext) -> Html {
         let all = &self.lineage.entries;
         let others: Vec<_> = all
             .values()

@@ -5,7 +5,7 @@ mod unasked;
 
 use crate::health::Health;
 use anyhow::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_index::SevereFinding;
 use proofline_index::{Activity, Ranked};
 use proofline_proto::v1::Dimension;
@@ -258,7 +258,7 @@ impl OverviewScreen {
             active_agents,
             ..
         }: &Totals,
-    ) -> Markup {
+    ) -> Html {
         let total = activity.total;
         let since = since(activity);
         let now = |count: Option<usize>, state| {
@@ -312,7 +312,7 @@ fn since(activity: &Activity) -> QueryParams {
     QueryParams::single("from", chart::minute(activity.period.from_unix_ns()))
 }
 
-fn agents(at: &RequestContext, totals: &Totals, none: &str) -> Markup {
+fn agents(at: &RequestContext, totals: &Totals, none: &str) -> Html {
     let top = totals
         .agents
         .first()
@@ -342,7 +342,7 @@ fn agents(at: &RequestContext, totals: &Totals, none: &str) -> Markup {
     html! { div.numbers { (table(&["Agent", "Calls", "Denied"], none, rows)) } }
 }
 
-fn rules(at: &RequestContext, totals: &Totals, none: &str) -> Markup {
+fn rules(at: &RequestContext, totals: &Totals, none: &str) -> Html {
     let top = totals.rules.first().map_or(0, |rule| rule.counts.actions);
     let rows = html! {
         @for Ranked { name, counts } in &totals.rules {
@@ -365,7 +365,7 @@ fn rules(at: &RequestContext, totals: &Totals, none: &str) -> Markup {
     html! { div.numbers { (table(&["Rule", "Calls", "Newest"], none, rows)) } }
 }
 
-fn unresolved(at: &RequestContext, list: &UnresolvedIntents) -> Markup {
+fn unresolved(at: &RequestContext, list: &UnresolvedIntents) -> Html {
     let rows = html! {
         @for intent in &list.intents {
             tr data-key=(intent.index) {

@@ -2,7 +2,7 @@
 
 use crate::{chart, indexed::IndexPart, params::QueryParams};
 use anyhow::{Context as _, Result, anyhow, ensure};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_ledger::{Mode, RuleSet};
 use proofline_proto::risk::EXCEPTION_PREFIX;
 use proofline_proto::v1::Dimension;
@@ -139,7 +139,7 @@ fn in_force(
     at: &RequestContext,
     active: &ActiveRules,
     calls: Option<&BTreeMap<String, u64>>,
-) -> Markup {
+) -> Html {
     let from = chart::period(&at.query).map(|it| chart::minute(it.from_unix_ns()));
     let since = QueryParams::single("from", from.unwrap_or_default());
     let rows = html! {
@@ -221,7 +221,7 @@ fn in_force(
 }
 
 impl RulesScreen {
-    fn result(&self, at: &RequestContext, file: &[u8]) -> Markup {
+    fn result(&self, at: &RequestContext, file: &[u8]) -> Html {
         let is_signed_for = self
             .in_force
             .get()

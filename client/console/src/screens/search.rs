@@ -6,7 +6,7 @@ mod commands;
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_index::{Indexed, Matches, SEARCH_CHARACTERS_MIN};
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::{dimension_name, escape};
@@ -234,7 +234,7 @@ impl Screen for SearchScreen {
 }
 
 impl SearchScreen {
-    fn results(&self, at: &RequestContext) -> Markup {
+    fn results(&self, at: &RequestContext) -> Html {
         let records = |all: &Vec<(&str, String, String)>| {
             let rows = html! {
                 @for (kind, address, title) in all {
@@ -264,7 +264,7 @@ impl SearchScreen {
         }
     }
 
-    fn no_match(&self, at: &RequestContext, found: &Found) -> Markup {
+    fn no_match(&self, at: &RequestContext, found: &Found) -> Html {
         html! {
             (html::blank(
                 Icon::Sessions,
@@ -334,7 +334,7 @@ impl Found {
         })
     }
 
-    fn show(&self, at: &RequestContext) -> Markup {
+    fn show(&self, at: &RequestContext) -> Html {
         let typed = at.query.text("q");
         let chosen = at.query.get("kind");
 
@@ -415,7 +415,7 @@ impl Found {
 }
 
 /// Renders a text with the first occurrence of another marked.
-fn marked(value: &str, typed: &str) -> Markup {
+fn marked(value: &str, typed: &str) -> Html {
     let shown = escape(value);
     let typed = escape(typed.trim()).to_ascii_lowercase();
     let parts = shown.to_ascii_lowercase().find(&typed).and_then(|at| {

@@ -1,7 +1,7 @@
 //! A command file: the first signer downloads it here, and the second reads, signs and submits it.
 
 use anyhow::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_ledger::{Owner, owner_of};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{command_authority, escape_json};
@@ -120,7 +120,7 @@ fn is_of_tenant(at: &RequestContext, action: &v1::command::Action) -> bool {
     !matches!(owner_of(action), Owner::Tenant(tenant) if tenant != at.tenant)
 }
 
-fn rule_changes(changes: &Result<RuleChanges, PageError>) -> Markup {
+fn rule_changes(changes: &Result<RuleChanges, PageError>) -> Html {
     let body = match changes {
         Ok(changes) => html! {
             @if let Some(warning) = changes.warning() {
@@ -144,7 +144,7 @@ fn rule_changes(changes: &Result<RuleChanges, PageError>) -> Markup {
     panel("Changes to the rules in force", html! {}, body)
 }
 
-fn content(file: &CommandFile) -> Markup {
+fn content(file: &CommandFile) -> Html {
     let (role, needed) = command_authority(file.action());
     let body = html! {
         p.lead { (text(&describe::action_detail(file.action()))) }
@@ -174,7 +174,7 @@ fn content(file: &CommandFile) -> Markup {
 }
 
 impl CommandFileScreen {
-    fn next_step(&self, at: &RequestContext, file: &CommandFile) -> Markup {
+    fn next_step(&self, at: &RequestContext, file: &CommandFile) -> Html {
         let flash = QueryParams::single("flash", at.query.text("flash"));
         let name = if let Action::Release(release) = file.action() {
             format!("release-{}", release.containment_id)

@@ -3,7 +3,7 @@
 mod timeline;
 
 use anyhow::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_proto::v1::{self, Dimension, TargetKind};
 use proofline_verifier::{LogEntry, describe::QuantityTally};
 use proofline_views::{
@@ -172,7 +172,7 @@ impl SessionScreen {
         at: &RequestContext,
         session: Option<&v1::SessionSummary>,
         timeline: &Timeline<'_>,
-    ) -> Markup {
+    ) -> Html {
         let Some(session) = session else {
             return html::empty("Session not found. Check the spelling and the tenant.");
         };
@@ -237,7 +237,7 @@ impl SessionScreen {
         }
     }
 
-    fn timeline(&self, at: &RequestContext, timeline: &Timeline<'_>) -> Markup {
+    fn timeline(&self, at: &RequestContext, timeline: &Timeline<'_>) -> Html {
         let mut tally = QuantityTally::default();
         timeline.entries().for_each(|entry| tally.add(entry));
 

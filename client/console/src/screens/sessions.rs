@@ -1,7 +1,7 @@
 //! Sessions: a filter, the newest matching sessions in the index, and their export.
 
 use anyhow::{Result, ensure};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_index::{Indexed, Page, SessionFilter, SessionRow};
 use proofline_proto::v1::{self, Dimension, OutcomeStatus, TargetKind};
 use proofline_verifier::LogEntry;
@@ -160,7 +160,7 @@ impl Screen for SessionsScreen {
 }
 
 impl SessionsScreen {
-    fn list(&self, at: &RequestContext, page: &Page<SessionRow>) -> Markup {
+    fn list(&self, at: &RequestContext, page: &Page<SessionRow>) -> Html {
         let exported = page.rows.iter().fold(
             QueryParams::single("direction", "none").and("depth", 0),
             |params, session| params.and("session", &session.id),
@@ -208,7 +208,7 @@ impl SessionsScreen {
         }
     }
 
-    fn row(&self, at: &RequestContext, session: &SessionRow) -> Markup {
+    fn row(&self, at: &RequestContext, session: &SessionRow) -> Html {
         let is_contained = self.containment.get().and_then(|known| {
             known
                 .state_of(&at.target(TargetKind::Session, &session.id))

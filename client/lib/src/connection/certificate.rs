@@ -16,7 +16,10 @@ use proofline_util::{
     clock,
     durable::{IfExists, write_file},
 };
-use rustls::{crypto::ring, server::WebPkiClientVerifier};
+use rustls::{
+    crypto::{CryptoProvider, ring},
+    server::WebPkiClientVerifier,
+};
 use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject as _};
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
@@ -179,7 +182,7 @@ impl OwnCertificate {
 
 fn check(roots_file: &Path, chain: &[CertificateDer<'_>]) -> Result<(), String> {
     let roots = roots(roots_file).map_err(|error| error.to_string())?;
-    let provider = Arc::new(ring::default_provider());
+    let provider = tls_provider();
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
         .map_err(|error| error.to_string())?;
@@ -250,6 +253,16 @@ impl RenewalSchedule {
         }
         is_time
     }
+}
+
+/// Returns the cryptography for TLS.
+#[expect(
+    deprecated,
+    reason = "it has no post-quantum key exchange: see docs/internals/decisions.md#tls-on-ring"
+)]
+#[doc(hidden)]
+pub fn tls_provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
 }
 
 #[cfg(test)]

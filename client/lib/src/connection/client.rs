@@ -394,7 +394,7 @@ impl Client {
             // Failure means that another call has failed over already.
             let _ = self
                 .current
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, next);
             self.learn_members_in_background();
         }
     }

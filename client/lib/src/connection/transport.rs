@@ -18,7 +18,7 @@ use hyper_util::rt::TokioIo;
 use proofline_proto::v1::{self, control_client::ControlClient};
 use proofline_text::text_file::read_lines;
 use proofline_util::{backoff::Backoff, clock, user_agent};
-use rustls::{ClientConfig, client::Resumption, crypto::ring, version::TLS13};
+use rustls::{ClientConfig, client::Resumption, version::TLS13};
 use rustls_pki_types::{PrivateKeyDer, ServerName, pem::PemObject as _};
 use thiserror::Error;
 use tokio::{
@@ -268,7 +268,7 @@ fn client_config(files: &TlsFiles) -> Result<ClientConfig, TlsError> {
             source,
         })?;
 
-    let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut config = ClientConfig::builder_with_provider(crate::tls_provider())
         .with_protocol_versions(&[&TLS13])
         .map_err(refused(&files.certificate))?
         .with_root_certificates(roots(&files.roots)?)

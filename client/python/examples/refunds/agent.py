@@ -33,7 +33,7 @@ class LiteralModel(BaseChatModel):
     def _llm_type(self) -> str:
         return "literal"
 
-    def bind_tools(self, *_: Any, **__: Any) -> "LiteralModel":
+    def bind_tools(self, *_: Any, **__: Any) -> LiteralModel:
         return self
 
     def _generate(self, messages: list[BaseMessage], *_: Any, **__: Any) -> ChatResult:

@@ -13,6 +13,7 @@ import inspect
 import pathlib
 import types
 import uuid
+from annotationlib import Format, ForwardRef
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
@@ -93,12 +94,17 @@ class Arguments(dict[str, Any]):
             (self.hidden if own_name in _RECEIVERS else self.preset)[name] = value
 
 
+def signature_of(function: Any) -> inspect.Signature:
+    """Return a signature, also if only a type checker knows a name in it."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
+
+
 def carried(function: Any) -> Iterator[tuple[str, Any]]:
     """Yield the values that a callable passes beside those of its signature, through
     any decorators.
     """
     if isinstance(function, functools.partial):
-        inner = inspect.signature(function.func)
+        inner = signature_of(function.func)
         for name, value in inner.bind_partial(
             *function.args, **function.keywords
         ).arguments.items():
@@ -203,7 +209,7 @@ def as_received(
 def _is_same(one: Any, other: Any) -> bool:
     try:
         return bool(encodable(one) == encodable(other))
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return False
 
 
@@ -241,10 +247,10 @@ def _is_data(default: Any) -> bool:
 
 
 def _is_injected(parameter: inspect.Parameter, value: Any) -> bool:
-    if (
-        getattr(parameter.annotation, "__name__", parameter.annotation)
-        == "RunnableConfig"
-    ):
+    annotation = parameter.annotation
+    if isinstance(annotation, ForwardRef):
+        annotation = annotation.__forward_arg__
+    if getattr(annotation, "__name__", annotation) == "RunnableConfig":
         return True
     return any(
         (str(kind.__module__).partition(".")[0], kind.__name__) in _INJECTED

@@ -98,7 +98,7 @@ class AllowedCall:
             return False
         try:
             is_same = encodable(arguments) == encodable(self.call.arguments)
-        except (TypeError, ValueError, RecursionError):
+        except TypeError, ValueError, RecursionError:
             return False
         return bool(is_same) and self._unclaimed.acquire(blocking=False)
 

@@ -6,20 +6,19 @@ import functools
 import inspect
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from ._call import AllowedCall, current_call
 from ._context import Context
 from ._session import Block, current, current_block, is_carried
 
-Work = TypeVar("Work")
 Step = Callable[[], AbstractContextManager[None]]
 Opener = Callable[[], AbstractContextManager[Step]]
 
 _END = object()
 
 
-def carry(function: Work) -> Work:
+def carry[Work](function: Work) -> Work:
     """Return a function or a stream that runs in the current session, in whichever
     thread or task it is used, also later.
 

@@ -7,12 +7,12 @@ import json
 import uuid
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any, Union
+from typing import Any
 
 from ._json import encodable
 
-Id = Union[str, int, uuid.UUID]
-Credential = Union[str, Mapping[str, Any]]
+Id = str | int | uuid.UUID
+Credential = str | Mapping[str, Any]
 # The relay's address, the kind of event, the session that it is about, and its parent
 # or its prompt's digest.
 OpeningKey = tuple[str, str, str, str]

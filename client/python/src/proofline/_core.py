@@ -14,7 +14,7 @@ import inspect
 import logging
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, replace
-from typing import Any, TypeVar
+from typing import Any
 
 from ._adapter import Authorizer
 from ._answer import ApprovalNeeded, NotAllowed
@@ -27,8 +27,6 @@ from ._relay import Relay
 from ._results import failed
 from ._session import is_in_plain_thread
 from ._spans import current_span, mark_paused
-
-Result = TypeVar("Result")
 
 _log = logging.getLogger("proofline")
 
@@ -87,7 +85,7 @@ class Guard:
             unguarded=frozenset(unguarded),
         )
 
-    def call(  # noqa: PLR0913 - all after the handler optional
+    def call[Result](  # noqa: PLR0913 - all after the handler optional
         self,
         tool: str,
         arguments: Any,
@@ -112,7 +110,7 @@ class Guard:
         call = Call(tool, arguments, context, conversation, agent, call_id)
         return self._run(call, handler, Translation(on_refusal))
 
-    async def acall(  # noqa: PLR0913 - all after the handler optional
+    async def acall[Result](  # noqa: PLR0913 - all after the handler optional
         self,
         tool: str,
         arguments: Any,

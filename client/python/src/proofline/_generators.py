@@ -8,7 +8,7 @@ import functools
 import inspect
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from contextlib import AbstractContextManager
-from typing import Any, Union
+from typing import Any
 
 from ._access import running
 from ._call import AllowedCall
@@ -19,7 +19,7 @@ from ._results import failed
 
 ITEMS_MAX = 10_000
 
-_Allowed = Union[Permit, AllowedCall]
+_Allowed = Permit | AllowedCall
 
 
 class Items:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import functools
 import inspect
 from collections.abc import Callable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from ._access import running
-from ._arguments import CARRIED_PREFIX, bound_arguments, carried
+from ._arguments import CARRIED_PREFIX, bound_arguments, carried, signature_of
 from ._call import enclosing_call
 from ._carry import carry
 from ._context import Id
@@ -19,13 +19,11 @@ from ._relay import Permit, Relay, shared
 from ._results import failed
 from ._session import current
 
-Function = TypeVar("Function", bound=Callable[..., Any])
-
 # The options that say nothing of a call that an adapter has not said.
 _PLAIN_OPTIONS = {"wait_s", "timeout_s", "exclude", "encode"}
 
 
-def guarded(
+def guarded[Function: Callable[..., Any]](
     *,
     session: Id | Callable[[], Id] | None = None,
     tool: str | None = None,
@@ -44,7 +42,7 @@ def guarded(
     """
 
     def guard(function: Function) -> Function:
-        signature = inspect.signature(function)
+        signature = signature_of(function)
         name = tool or function.__name__
         _check_names(
             function,

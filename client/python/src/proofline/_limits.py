@@ -79,7 +79,7 @@ def encode_body(body: Mapping[str, Any], parts: Mapping[str, Any]) -> bytes:
 
     try:
         encoded = to_json(body)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         _raise_for_unencodable(parts)
         raise
 

@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
-from typing import Any, TypeVar
+from typing import Any
 
 from ._access import running
 from ._authorization import cancellation
@@ -18,14 +18,11 @@ from ._outbox import FLUSH_TIMEOUT_S
 from ._relay import Permit
 from ._results import failed
 
-Result = TypeVar("Result")
-Allowed = TypeVar("Allowed", Permit, AllowedCall)
-
 # The threads that are running, each with the function that cancels its work.
 _threads: dict[threading.Thread, Callable[[], None]] = {}
 
 
-async def in_thread(
+async def in_thread[Result](
     function: Callable[..., Result], /, *args: Any, **kwargs: Any
 ) -> Result:
     """Run a function to its end in a new thread, even if the task is cancelled."""
@@ -34,7 +31,9 @@ async def in_thread(
     return await asyncio.wrap_future(future)
 
 
-async def authorized(ask: Callable[..., Allowed], /, *args: Any) -> Allowed:
+async def authorized[Allowed: (Permit, AllowedCall)](
+    ask: Callable[..., Allowed], /, *args: Any
+) -> Allowed:
     """Request a verdict in a new thread.
 
     If the task is cancelled, the thread makes no further request. If the call is
@@ -68,7 +67,7 @@ def succeeded(result: Any) -> dict[str, Any]:
     return {"status": "succeeded", "result": result}
 
 
-async def reported(permit: Permit, call: Awaitable[Result]) -> Result:
+async def reported[Result](permit: Permit, call: Awaitable[Result]) -> Result:
     """Await an allowed call, and report its outcome."""
     try:
         with running(permit.answer):
@@ -81,7 +80,7 @@ async def reported(permit: Permit, call: Awaitable[Result]) -> Result:
     return result
 
 
-def _start(
+def _start[Result](
     function: Callable[[], Result], future: Future[Result], cancel: Callable[[], None]
 ) -> None:
     """The loop's own pool is too small for this: an approval can take minutes."""

@@ -281,7 +281,7 @@ def _encode_outcome(outcome: Mapping[str, Any]) -> bytes:
         if measure(members).depth > DEPTH_MAX:
             members["result"] = to_json(members.get("result")).decode()
         return to_json(members)
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         result = outcome.get("result")
 
     try:

@@ -71,7 +71,10 @@ def repeats(texts: list[str], structured: Any) -> bool:
         forms += [[value], value] if isinstance(value, list) else [[value]]
     return any(
         len(items) == len(texts)
-        and all(item in (text, _loaded(text)) for item, text in zip(items, texts))
+        and all(
+            item in (text, _loaded(text))
+            for item, text in zip(items, texts, strict=False)
+        )
         for items in forms
     )
 
@@ -79,7 +82,7 @@ def repeats(texts: list[str], structured: Any) -> bool:
 def _loaded(text: Any) -> Any:
     try:
         return json.loads(text) if isinstance(text, str) else text
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
 
 

@@ -311,7 +311,7 @@ def _innermost() -> Block | None:
     """Return the current block, unless this thread has it only because it was started
     within it.
 
-    Python 3.14 can copy a context into new threads. A pool's worker would then keep its
+    Python can copy a context into new threads. A pool's worker would then keep its
     first run's session.
     """
     block, thread = current_block.get(), threading.current_thread()

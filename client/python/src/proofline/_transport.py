@@ -93,7 +93,7 @@ class Endpoint:
 
         try:
             connection = self._connection(timeout_s)
-        except (ValueError, http.client.InvalidURL):
+        except ValueError, http.client.InvalidURL:
             return _misconfigured(
                 f"the relay address {self.address!r} is neither http://HOST:PORT nor "
                 "unix:PATH. Check PROOFLINE_RELAY"
@@ -107,7 +107,7 @@ class Endpoint:
             return _misconfigured(
                 f"the certificate of {self.address} is not trusted: {error}"
             )
-        except (ValueError, http.client.InvalidURL):
+        except ValueError, http.client.InvalidURL:
             # The exception's own text would show the token.
             return _misconfigured(
                 f"the token or the path {path!r} has a character that HTTP does not "

@@ -9,11 +9,10 @@ from __future__ import annotations
 
 import copy
 import functools
-import inspect
 from typing import Any
 
 from ._answer import ApprovalNeeded, NotAllowed
-from ._arguments import as_received, with_schema_defaults
+from ._arguments import as_received, signature_of, with_schema_defaults
 from ._call import Call, enclosing_call
 from ._core import Guard, Translation, approval_request, inherited, server_name
 from ._loop import in_thread, succeeded
@@ -156,8 +155,8 @@ def _rejects(tool: Any, arguments: dict[str, Any]) -> bool:
 def _properties(tool: Any) -> dict[str, Any]:
     """Return the plain defaults of a function's parameters, as in a JSON Schema."""
     try:
-        parameters = inspect.signature(tool.func).parameters
-    except (AttributeError, TypeError, ValueError):
+        parameters = signature_of(tool.func).parameters
+    except AttributeError, TypeError, ValueError:
         return {}
     return {
         name: {"default": parameter.default}

@@ -15,7 +15,7 @@ import json
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextvars import ContextVar
 from dataclasses import asdict, dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakKeyDictionary, finalize
 
 from ._adapter import Authorizer
@@ -50,7 +50,6 @@ except ImportError as missing:
         "pip install openai-agents"
     ) from missing
 
-Agent = TypeVar("Agent")
 
 GUARDRAIL = "proofline"
 NO_TRACE = "no-op"
@@ -91,7 +90,7 @@ _installed: WeakKeyDictionary[Any, Authorizer] = WeakKeyDictionary()
 _hosting: dict[int, Authorizer] = {}
 
 
-def guard_agent(  # noqa: PLR0913 - all but the agent optional
+def guard_agent[Agent](  # noqa: PLR0913 - all but the agent optional
     agent: Agent,
     *,
     session: str | Callable[[ToolContext[Any]], str] | None = None,
@@ -164,7 +163,10 @@ class _Installer:
             tools = [self.tool(tool, agent) for tool in agent.tools]
             # Keep the list if nothing changed: the SDK treats a new one as a change,
             # which would break concurrent runs of the agent.
-            if any(guarded is not tool for guarded, tool in zip(tools, agent.tools)):
+            if any(
+                guarded is not tool
+                for guarded, tool in zip(tools, agent.tools, strict=False)
+            ):
                 agent.tools = tools
             for server in agent.mcp_servers:
                 self._server(server)

@@ -35,7 +35,7 @@ _ROUTER = "strands.vended_tools.mcp_router"
 # On an agent that has the plugin: the function that runs a tool within the guard.
 _GUARDED = "_proofline_guarded"
 
-_Events = Callable[[Any], AsyncGenerator[Any, None]]
+_Events = Callable[[Any], AsyncGenerator[Any]]
 
 
 class ProoflinePlugin(Plugin):
@@ -96,8 +96,8 @@ class _ToolEvents(Items):
 
 
 async def _run(
-    guard: Guard, context: Any, tool: AsyncGenerator[Any, None], *, pause: bool
-) -> AsyncGenerator[Any, None]:
+    guard: Guard, context: Any, tool: AsyncGenerator[Any], *, pause: bool
+) -> AsyncGenerator[Any]:
     """Return the events of a tool within its call, or those of its refusal."""
     is_nested = enclosing_call() is not None
     call = _call(context, is_nested=is_nested)
@@ -112,11 +112,11 @@ async def _run(
 
         return _refusal(call, refused)
 
-    events: AsyncGenerator[Any, None] = streamed(allowed, tool, _ToolEvents)
+    events: AsyncGenerator[Any] = streamed(allowed, tool, _ToolEvents)
     return events
 
 
-async def _refusal(call: Call, refused: NotAllowed) -> AsyncGenerator[Any, None]:
+async def _refusal(call: Call, refused: NotAllowed) -> AsyncGenerator[Any]:
     content = [{"text": str(refused)}]
     yield ToolResultEvent(
         {"toolUseId": call.call_id, "status": "error", "content": content}
@@ -197,7 +197,7 @@ def _follow_agents() -> None:
 
     @functools.wraps(compose)
     def follow(registry: Any, stage: Any, terminal: _Events) -> Any:
-        async def innermost(context: Any) -> AsyncGenerator[Any, None]:
+        async def innermost(context: Any) -> AsyncGenerator[Any]:
             run = getattr(context.agent, _GUARDED, None)
             if run is None and (guard := inherited(__name__)):
                 run = functools.partial(_run, guard, pause=False)

@@ -1,12 +1,7 @@
-import os
 from pathlib import Path
 
 import pytest
 from local_cluster import Cluster
-
-# Before gRPC is imported. Its fork handlers stall or abort the subprocesses of
-# Python 3.9.
-os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 
 
 @pytest.fixture(scope="module")

@@ -1,6 +1,6 @@
 """Which certificates of a node replace the profile's."""
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from cryptography import x509
@@ -15,7 +15,7 @@ ROOT, OWN, STRANGER = (Ed25519PrivateKey.generate() for _ in range(3))
 
 def certificate(days, key=OWN, signer=ROOT, name="gateway"):
     """Returns one that lasts 90 days, and ends in `days`."""
-    end = datetime.now(timezone.utc) + timedelta(days=days)
+    end = datetime.now(UTC) + timedelta(days=days)
     uri = x509.UniformResourceIdentifier(f"spiffe://example.org/{name}")
     root = x509.Name.from_rfc4514_string("CN=root")
     builder = x509.CertificateBuilder(

@@ -3,28 +3,17 @@
 #
 #   run.sh PROGRAMS [ARGUMENTS OF node --test]
 #
-# PROGRAMS is the directory with the programs. Needs git, python3 with venv, unshare, ip, and Node.js 22 or later, or micromamba
-# to install that. The first run downloads into the cache; the tests themselves can reach only loopback.
+# PROGRAMS is the directory with the programs. Needs git, python3 with venv, unshare, ip, and Node.js.
+# The first run downloads into the cache; the tests themselves can reach only loopback.
 # PROOFLINE_CONFORMANCE_GIT names another copy of the suite's repository, which has its reference server.
 set -euo pipefail
 
-NODE_VERSION=22.22.3
 REFERENCE_COMMIT=c321dd32035556e6769d3724a8ee97d87c3faaac
 REFERENCE_GIT="${PROOFLINE_CONFORMANCE_GIT:-https://github.com/modelcontextprotocol/conformance.git}"
 
 here="$(cd "$(dirname "$0")" && pwd)"
 ci="$here/../../../../.ci"
 cache="${PROOFLINE_CACHE:-$HOME/.cache/proofline}"
-
-install_node() {
-  if node -e 'process.exit(parseInt(process.versions.node) < 22 ? 1 : 0)' 2>/dev/null; then return; fi
-  local prefix="$cache/node-$NODE_VERSION"
-  if [ ! -x "$prefix/bin/node" ]; then
-    command -v micromamba >/dev/null || { echo "Node.js 22 or later is needed, or micromamba to install it" >&2; exit 1; }
-    micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "nodejs=$NODE_VERSION"
-  fi
-  PATH="$prefix/bin:$PATH"
-}
 
 install_python() {
   local prefix
@@ -88,7 +77,6 @@ fi
 PATH="$(realpath --canonicalize-existing "$1"):$PATH"
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
-install_node
 install_python
 install_reference_server
 

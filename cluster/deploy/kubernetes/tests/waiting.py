@@ -2,15 +2,12 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 DEADLINE_S = 240
 POLL_S = 0.5
 
 
-def until(what: str, condition: Callable[[], T | None]) -> T:
+def until[T](what: str, condition: Callable[[], T | None]) -> T:
     """Returns the first true result of the condition."""
     deadline = time.monotonic() + DEADLINE_S
     while not (result := condition()):

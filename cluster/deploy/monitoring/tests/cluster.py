@@ -29,7 +29,7 @@ EVENT = {
 
 
 class Node:
-    def __init__(self, cluster: "Cluster", name: str) -> None:
+    def __init__(self, cluster: Cluster, name: str) -> None:
         self.name = name
         self.configuration = cluster.root / f"{name}.toml"
         self.instance: str = tomllib.loads(self.configuration.read_text())["tiles_listen"]

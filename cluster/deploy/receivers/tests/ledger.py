@@ -9,9 +9,8 @@ import time
 import tomllib
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 Json = dict[str, Any]
 
 SUITE = Path(__file__).parent.parent
@@ -27,7 +26,7 @@ RULES = "".join(
 )
 
 
-def until(condition: Callable[[], T]) -> T:
+def until[T](condition: Callable[[], T]) -> T:
     deadline = time.monotonic() + PATIENCE_S
     while not (result := condition()):
         assert time.monotonic() < deadline, "the condition never held"
@@ -55,7 +54,7 @@ class Ledger:
         self.env = {"PATH": path, "HOME": str(root.parent), "PROOFLINE_PROFILE": f"{root}/clients/admin.toml", "PROOFLINE_TENANT": "acme"}
 
     @contextlib.contextmanager
-    def running(self, options: str = "--nodes 1") -> Iterator["Ledger"]:
+    def running(self, options: str = "--nodes 1") -> Iterator[Ledger]:
         self.root.mkdir()
         try:
             self.run(f"proofline-cluster up --dir {self.root} --insecure-loopback {options}")

@@ -192,12 +192,3 @@ fn controls_select_what_they_did_in_layout_1() {
         "a new or changed control needs a new layout"
     );
 }
-
-/// Layout 1 escapes the characters that the standard library calls unprintable, and those include
-/// the unassigned ones.
-#[test]
-fn std_unicode_version_matches_layout_1() {
-    let advice = "give verifier/src/layout1/escape.rs its own table of the character classes of \
-                  Unicode 17, as Rust 1.95 has them";
-    assert_eq!(char::UNICODE_VERSION, (17, 0, 0), "{advice}");
-}

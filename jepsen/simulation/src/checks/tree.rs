@@ -14,11 +14,11 @@ impl MerkleTree {
     pub(super) fn over(leaves: impl Iterator<Item = LogHash>) -> Self {
         let mut levels = vec![leaves.collect::<Vec<_>>()];
         while let Some(below) = levels.last().filter(|below| below.len() > 1) {
-            let pairs = below.chunks_exact(2);
+            let (pairs, _) = below.as_chunks();
             levels.push(
                 pairs
-                    .filter_map(|pair| pair.split_first().zip(pair.last()))
-                    .map(|((left, _), right)| LogHash::node(left, right))
+                    .iter()
+                    .map(|[left, right]| LogHash::node(left, right))
                     .collect(),
             );
         }

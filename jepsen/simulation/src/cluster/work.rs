@@ -377,7 +377,7 @@ impl SimulatedCollector {
             6..14 => self.send_again().await,
             14..20 => {
                 let node = any_node(&self.world, &mut self.rng);
-                let lane = Some(self.chain.id.clone()).filter(|_| self.rng.below(2) == 0);
+                let lane = (self.rng.below(2) == 0).then(|| self.chain.id.clone());
                 read(&self.world, node, lane, &mut self.rng).await;
             }
             _ => {

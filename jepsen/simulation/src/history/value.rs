@@ -83,16 +83,19 @@ macro_rules! hexadecimal {
 
 hexadecimal!(
     /// 32 bytes of a hash.
-    Digest, 32
+    Digest,
+    32
 );
 hexadecimal!(
     /// What a workload calls an event: unique in a run, so that the log can be matched with what
     /// was sent.
-    EventId, 16
+    EventId,
+    16
 );
 hexadecimal!(
     /// What makes a command or an opening unique.
-    Nonce, 16
+    Nonce,
+    16
 );
 
 impl Digest {

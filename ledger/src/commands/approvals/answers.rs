@@ -56,7 +56,7 @@ fn resolve(
     }
 
     let mut key = key::scoped(&request.tenant_id, &request.session_id);
-    key.extend_from_slice(&request.action_digest);
+    key.extend(&request.action_digest);
     let known = tx.writes.read::<ApprovalRow>(Table::Approvals, &key)?;
     let Some(mut row) = known.filter(|row| row.intent_index == request.intent_index) else {
         return Err(Refusal::UnknownSubject {
@@ -293,7 +293,7 @@ fn withdraw(
     }
 
     let mut key = key::scoped(&request.tenant_id, &request.session_id);
-    key.extend_from_slice(&request.action_digest);
+    key.extend(&request.action_digest);
     let name = request.intent_index.to_string();
 
     // If the action was requested again since, the approval has moved to a key of its own.

@@ -33,7 +33,7 @@ pub(super) fn open_scope(
     depth: u8,
 ) -> Result<RowKey, StoreFault> {
     if !Feature::OrderedSessionRows.is_in(log.version) {
-        return Ok(RowKey::from_slice(session));
+        return Ok(RowKey::from(session));
     }
 
     let mut counts = TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, session)?;

@@ -158,7 +158,7 @@ impl Page {
 
 /// Returns the root of the subtree that a run of slots forms.
 pub(super) fn root_of(slots: &[PageSlot]) -> Hash {
-    let subtrees: SmallVec<[_; SLOTS]> = slots.iter().map(|it| it.subtree()).collect();
+    let subtrees: SmallVec<_, SLOTS> = slots.iter().map(|it| it.subtree()).collect();
     fold(&subtrees).hash()
 }
 

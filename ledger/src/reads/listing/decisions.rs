@@ -215,7 +215,7 @@ pub fn asked_in(
     };
 
     let mut key = key::scoped(&session.tenant_id, &session.session_id);
-    key.extend_from_slice(&decision.action_digest);
+    key.extend(&decision.action_digest);
     // Only a decision that requires approval has an action digest, and the session prefix alone
     // matches no row.
     let row = row::read::<ApprovalRow>(store, Table::Approvals, &key)?;
@@ -241,7 +241,7 @@ pub fn refused_in(
         let session = event.session?.session_id;
         let agent = event.attribution?.agent?.agent_id;
         let mut key = key::scoped(&event.tenant_id, &session);
-        key.extend_from_slice(&approval_digest(&event.tenant_id, &session, &agent, &intent).0);
+        key.extend(&approval_digest(&event.tenant_id, &session, &agent, &intent).0);
         (core.decision?.verdict() == v1::Verdict::Deny).then_some((recorded.at?.collector_id, key))
     };
     let Some((collector, key)) = attempt() else {

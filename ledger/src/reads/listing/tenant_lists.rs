@@ -73,7 +73,7 @@ pub fn tools(
     let from = if after.is_empty() {
         prefix.clone()
     } else {
-        next_key(RowKey::from_slice(&[&prefix, after].concat()))
+        next_key(RowKey::from([&prefix, after].concat()))
     };
     let rows = scan::page(store, Table::ToolDefinitions, &prefix, &from, limit)?;
 

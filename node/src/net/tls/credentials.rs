@@ -8,7 +8,7 @@ use proofline_http::tls::{Reloading, read_certificates, read_private_key};
 use rustls::{
     CertificateError, ClientConfig, RootCertStore, ServerConfig,
     client::{Resumption, verify_server_cert_signed_by_trust_anchor},
-    crypto::{CryptoProvider, ring},
+    crypto::CryptoProvider,
     server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier},
     version::TLS13,
 };
@@ -105,7 +105,7 @@ impl Credentials {
     /// # Errors
     /// [`CredentialsError`] when a file is missing or does not fit the others.
     pub fn open(files: TlsFiles) -> Result<Self, CredentialsError> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = proofline_http::tls::provider();
         let paths = [&*files.certificate, &files.key, &files.roots];
         let loaded = Reloading::open(&paths, || LoadedCredentials::read(&files, &provider))?;
         Ok(Self {

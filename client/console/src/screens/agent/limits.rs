@@ -1,7 +1,7 @@
 //! Plots an agent's newest sessions against its learned limits.
 
 use anyhow::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_views::{
     self as views, WithBasis,
     rules::limits::{LimitScope, MEASURES, Measure, SessionPeaks},
@@ -34,9 +34,9 @@ pub(super) async fn load(at: &RequestContext, agent: &str) -> Result<WithBasis<L
 pub(super) fn plots(
     at: &RequestContext,
     limits: &Limits,
-    basis: Markup,
+    basis: Html,
     lineage: &LineageTrace,
-) -> Markup {
+) -> Html {
     let all = SessionPeaks::from_entries(lineage.entries.values());
     let (_, sessions) = all.split_at(all.len().saturating_sub(SESSIONS_MAX));
     if sessions.is_empty() {
@@ -72,7 +72,7 @@ fn plot(
     measure: Measure,
     limit: Option<u64>,
     bars: &[(&SessionPeaks, u64)],
-) -> Markup {
+) -> Html {
     let highest = bars.iter().map(|(_, peak)| *peak).max().unwrap_or(0);
     let top = axis_top(highest.max(limit.unwrap_or(0)));
     let y = |value: u64| HEIGHT - scaled(value, top, HEIGHT);

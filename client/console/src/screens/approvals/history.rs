@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_index::{Answer, AnswerFilter, AnswerRow, Indexed, Page};
 use proofline_proto::v1::Dimension;
 use proofline_verifier::{EntryIndex, LogEntry};
@@ -86,7 +86,7 @@ impl History {
             .collect()
     }
 
-    pub(super) fn show(&self, at: &RequestContext) -> Markup {
+    pub(super) fn show(&self, at: &RequestContext) -> Html {
         let kept = QueryParams::single("answered", 1);
         let decisions = [
             ("", "Any"),
@@ -112,7 +112,7 @@ impl History {
         }
     }
 
-    fn list(&self, at: &RequestContext, page: &Page<AnswerRow>) -> Markup {
+    fn list(&self, at: &RequestContext, page: &Page<AnswerRow>) -> Html {
         if page.rows.is_empty() {
             return html::blank(
                 Icon::Approval,

@@ -4,7 +4,7 @@
 use proofline_views::action::OpenCalls;
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_ledger::foretell;
 use proofline_proto::v1;
 use proofline_views::{
@@ -26,7 +26,7 @@ pub(super) fn show(
     containment: &Containment,
     session: Option<&v1::SessionSummary>,
     outlets: &Loadable<OutletList>,
-) -> Markup {
+) -> Html {
     html! {
         p {
             "Begun " (html::time(containment.began_unix_ns)) " by "
@@ -65,7 +65,7 @@ pub(super) fn show(
 }
 
 /// Lists what had its permission before the containment.
-pub(super) fn still_open(at: &RequestContext, open: &OpenCalls) -> Markup {
+pub(super) fn still_open(at: &RequestContext, open: &OpenCalls) -> Html {
     html! {
         @if !open.calls.is_empty() || !open.complete {
             (note(Tone::Open, html! {
@@ -88,7 +88,7 @@ fn deliveries(
     containment: &Containment,
     session: &v1::SessionSummary,
     outlets: &OutletList,
-) -> Markup {
+) -> Html {
     let release = (!containment.is_in_force()).then_some(v1::ContainmentChange::Released);
     let change = |kind: v1::ContainmentChange| v1::Containment {
         change: kind.into(),
@@ -172,7 +172,7 @@ fn deliveries(
     )
 }
 
-fn violations(at: &RequestContext, effect: &ContainmentEffect) -> Markup {
+fn violations(at: &RequestContext, effect: &ContainmentEffect) -> Html {
     html! {
         @if !effect.allowed.is_empty() {
             (note(
@@ -225,7 +225,7 @@ fn violations(at: &RequestContext, effect: &ContainmentEffect) -> Markup {
     }
 }
 
-fn answer(delivery: &v1::OutletDelivery, after_ns: u64) -> Markup {
+fn answer(delivery: &v1::OutletDelivery, after_ns: u64) -> Html {
     html! {
         @match delivery.result() {
             v1::DeliveryResult::Delivered => (badge(Tone::Plain, "acknowledged")),

@@ -4,7 +4,7 @@
 use crate::{containment_state::decide_with, params::QueryParams};
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_proto::v1::{self, Dimension, TargetKind};
 use proofline_verifier::LogEntry;
 use proofline_views::{
@@ -161,7 +161,7 @@ impl IncidentScreen {
             })
     }
 
-    fn sentence(&self, at: &RequestContext) -> Markup {
+    fn sentence(&self, at: &RequestContext) -> Html {
         let Some(alarm) = self.alarm() else {
             return match self.subjects.first() {
                 Some(subject) => html! { "Subject: " (at.named_target(subject)) "." },
@@ -193,7 +193,7 @@ impl IncidentScreen {
     }
 
     /// Says so if the page shows only some of its incident's containments.
-    fn scope(&self, at: &RequestContext) -> Markup {
+    fn scope(&self, at: &RequestContext) -> Html {
         let is_left_out = |id: &u64| {
             let subject = self
                 .containment
@@ -218,7 +218,7 @@ impl IncidentScreen {
         }
     }
 
-    fn clock(&self, at: &RequestContext) -> Markup {
+    fn clock(&self, at: &RequestContext) -> Html {
         let incident = self.incident(at);
         let opened = incident
             .and_then(Incident::opened)
@@ -261,7 +261,7 @@ impl IncidentScreen {
 
     /// Lists the credentials and instances that a contained session used and that still work in
     /// other sessions.
-    fn left_out(&self, at: &RequestContext) -> Markup {
+    fn left_out(&self, at: &RequestContext) -> Html {
         let is_free = |target: &v1::Target| {
             self.containment
                 .get()
@@ -305,7 +305,7 @@ impl IncidentScreen {
 
     /// Offers to contain the session, the agent and the credential of the event, unless they are
     /// contained.
-    fn buttons(&self, at: &RequestContext) -> Markup {
+    fn buttons(&self, at: &RequestContext) -> Html {
         let attribution = self
             .alarm()
             .and_then(|alarm| alarm.event.as_ref()?.attribution.clone())
@@ -410,7 +410,7 @@ impl IncidentScreen {
     }
 
     /// Names the period of the figures, and offers another beginning.
-    fn period(&self, at: &RequestContext) -> Markup {
+    fn period(&self, at: &RequestContext) -> Html {
         let window = Window {
             from: self.from_unix_ns.map(WindowBound::UnixNs),
             ..Window::default()
@@ -437,7 +437,7 @@ impl IncidentScreen {
         }
     }
 
-    fn below(&self, at: &RequestContext) -> Markup {
+    fn below(&self, at: &RequestContext) -> Html {
         let lineage = &self.lineage;
         let tree = lineage.tree(|id, run| {
             self.subjects.iter().any(|subject| subject.id == id)

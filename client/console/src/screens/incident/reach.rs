@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::dimension_name;
 use proofline_views::lineage::KeyUsage;
@@ -24,7 +24,7 @@ const KINDS: [Dimension; 6] = [
     Dimension::Tool,
 ];
 
-pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Markup {
+pub(super) fn reach(at: &RequestContext, lineage: &LineageTrace) -> Html {
     let usage = lineage.usage();
     if usage.is_empty() {
         return html::empty(lineage.none("No events."));
@@ -76,7 +76,7 @@ fn kind_table(
     kind: Dimension,
     reached: &[(&String, &KeyUsage)],
     is_blocked: bool,
-) -> Markup {
+) -> Html {
     let mut worst_first = reached.to_vec();
     // Not by count: rows would reorder as events arrive.
     worst_first.sort_by_key(|(_, usage)| Reverse((usage.classification, usage.reached > 0)));

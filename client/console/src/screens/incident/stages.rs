@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_proto::v1::{IncidentCause, IncidentStage};
 use proofline_verifier::model;
 use proofline_views::{
@@ -22,7 +22,7 @@ pub(super) fn show(
     at: &RequestContext,
     incident: &Incident,
     signers: &BTreeMap<u64, String>,
-) -> Markup {
+) -> Html {
     let notes = || incident.steps.iter().filter(|step| !step.note.is_empty());
     let next_stage = STAGES
         .into_iter()

@@ -6,7 +6,7 @@ use proofline_index::SevereFinding;
 use proofline_proto::v1::Severity;
 use std::cmp::Reverse;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use proofline_index::Coverage;
 use proofline_proto::v1::Dimension;
 use proofline_views::review::analysis::SILENCE_MAX_NS;
@@ -48,7 +48,7 @@ impl Attention {
         at: &RequestContext,
         severe: &[SevereFinding],
         coverage: Option<&Coverage>,
-    ) -> Markup {
+    ) -> Html {
         let is_silent = |collector: &&CollectorActivity| {
             !at.connection().is_development()
                 && now_ns().saturating_sub(collector.count.last_unix_ns) > SILENCE_MAX_NS
@@ -95,9 +95,9 @@ impl Attention {
         ];
         let mut unanswered: Vec<_> = unanswered
             .into_iter()
-            .filter(|notice| !notice.0.is_empty())
+            .filter(|notice| !html::is_empty(notice))
             .collect();
-        unanswered.dedup_by(|one, other| one.0 == other.0);
+        unanswered.dedup_by_key(|notice| notice.clone().into_string());
 
         let body = html! {
             @if self.collectors.get().is_some_and(Vec::is_empty) {
@@ -129,7 +129,7 @@ impl Attention {
     }
 }
 
-fn nothing<T>(_: &T) -> Markup {
+fn nothing<T>(_: &T) -> Html {
     html! {}
 }
 
@@ -152,18 +152,18 @@ impl Item<'_> {
         }
     }
 
-    fn show(&self, at: &RequestContext) -> Markup {
+    fn show(&self, at: &RequestContext) -> Html {
         let row = |key: &str,
                    tone: Tone,
                    icon: Icon,
                    address: String,
-                   title: &dyn Render,
-                   detail: Markup| {
+                   title: &dyn ToHtml,
+                   detail: Html| {
             html! {
                 li data-key=(key) {
                     span class={ "mark " (tone) } { (icon) }
                     div {
-                        a.title href=(address) { (title.render()) }
+                        a.title href=(address) { (title.to_html()) }
                         div.muted { (detail) }
                     }
                     @if self.unix_ns() > 0 {

@@ -2,7 +2,7 @@
 //! so the page runs them once, and only if a target's collector has written.
 
 use anyhow::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_verifier::{LogEntry, model::targets::TargetRecord};
 use proofline_views::{
     self as views, WithBasis,
@@ -107,7 +107,7 @@ impl RecentUnasked {
     }
 
     /// Lists the identities that act without asking; `None` unless the accesses were counted.
-    pub(super) fn identities(&self, at: &RequestContext) -> Option<Markup> {
+    pub(super) fn identities(&self, at: &RequestContext) -> Option<Html> {
         let UnaskedCount::Of(found) = &self.count else {
             return None;
         };
@@ -139,7 +139,7 @@ impl RecentUnasked {
         })
     }
 
-    pub(super) fn show(&self, at: &RequestContext) -> Markup {
+    pub(super) fn show(&self, at: &RequestContext) -> Html {
         let window = html::duration(self.window_ns);
         html! {
             @match &self.count {
@@ -179,7 +179,7 @@ impl RecentUnasked {
     }
 }
 
-fn rows(at: &RequestContext, found: &UnexplainedAccesses) -> Markup {
+fn rows(at: &RequestContext, found: &UnexplainedAccesses) -> Html {
     let mut gravest_first: Vec<_> = found.accesses.iter().collect();
     gravest_first.sort_by_key(|it| std::cmp::Reverse(it.access.class.severity()));
 

@@ -1,7 +1,7 @@
 //! Searches commands and other arguments. The index holds no content, so a node does it, and the
 //! log records that without the text.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_proto::{content::ContentKind, v1::Dimension};
 use proofline_views::{
     clock::{SECOND_NS, now_ns, parse_time},
@@ -50,7 +50,7 @@ impl CommandSearch {
         ))
     }
 
-    pub(super) fn show(&self, at: &RequestContext) -> Markup {
+    pub(super) fn show(&self, at: &RequestContext) -> Html {
         if let Some(found) = &self.0 {
             return found.panel(TITLE, |result| {
                 html! {
@@ -81,7 +81,7 @@ impl CommandSearch {
     }
 }
 
-fn results(at: &RequestContext, found: &SearchResult) -> Markup {
+fn results(at: &RequestContext, found: &SearchResult) -> Html {
     let rows = html! {
         @for hit in &found.matches {
             tr data-key=(hit.index) {
@@ -114,7 +114,7 @@ fn results(at: &RequestContext, found: &SearchResult) -> Markup {
     }
 }
 
-fn longer(at: &RequestContext) -> Markup {
+fn longer(at: &RequestContext) -> Html {
     html! {
         @if let Some(more) = DAYS.into_iter().find(|longer| *longer > days(at)) {
             @let query = QueryParams::single("q", at.query.text("q")).and("days", more);

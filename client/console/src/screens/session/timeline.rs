@@ -6,7 +6,7 @@ use std::{
     rc::Rc,
 };
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proofline_proto::v1::{self, Dimension, TargetKind, entry_core, event::Body};
 use proofline_verifier::{
     LogEntry, WATCH_KEY, WatchCoverage, describe,
@@ -246,7 +246,7 @@ impl<'a> Timeline<'a> {
         shown
     }
 
-    pub(super) fn show(&self, details: &Details<'_>) -> Markup {
+    pub(super) fn show(&self, details: &Details<'_>) -> Html {
         if self.rows.is_empty() {
             return html::empty(self.lineage.none("No entries in this session."));
         }
@@ -259,7 +259,7 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    fn list(&self, details: &Details<'_>, rows: &[Row<'a>], depth: usize) -> Markup {
+    fn list(&self, details: &Details<'_>, rows: &[Row<'a>], depth: usize) -> Html {
         html! {
             ol.timeline {
                 @for group in
@@ -285,7 +285,7 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    fn sub_agent(&self, session: &str) -> Markup {
+    fn sub_agent(&self, session: &str) -> Html {
         html! {
             "Sub-agent "
             strong { (text(self.lineage.sessions.get(session).map_or("", |node| &node.agent))) }
@@ -294,7 +294,7 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    fn step(&self, details: &Details<'_>, step: &Step<'a>) -> Markup {
+    fn step(&self, details: &Details<'_>, step: &Step<'a>) -> Html {
         match step {
             Step::Entry(entry) => self.entry(details, entry),
             Step::Nothing => {
@@ -326,7 +326,7 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    fn entry(&self, Details { at, content, rules }: &Details<'_>, entry: &'a LogEntry) -> Markup {
+    fn entry(&self, Details { at, content, rules }: &Details<'_>, entry: &'a LogEntry) -> Html {
         let action = self.lineage.action(entry);
         let (state, strictest) = (action.state(), self.lineage.strictest(&action));
         let findings = || call::findings(strictest).filter(html::is_notable);
@@ -459,7 +459,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// Shows where in the session something happened, and for how long.
-    fn bar(&self, unix_ns: u64, took_ns: u64, tone: &str) -> Markup {
+    fn bar(&self, unix_ns: u64, took_ns: u64, tone: &str) -> Html {
         const WIDTH: u128 = 200;
         const MARK: u128 = 4;
 
@@ -479,7 +479,7 @@ impl<'a> Timeline<'a> {
     }
 }
 
-fn title(at: &RequestContext, entry: &LogEntry) -> Markup {
+fn title(at: &RequestContext, entry: &LogEntry) -> Html {
     match event_body(entry) {
         Some(Body::IntentDeclared(prompt)) => {
             let purpose = if prompt.declared_purpose.is_empty() {

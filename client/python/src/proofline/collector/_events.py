@@ -7,7 +7,7 @@ import re
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Union
+from typing import Any
 
 from blake3 import blake3
 from google.protobuf.message import Message
@@ -23,7 +23,7 @@ PROMPT = "prompt"
 ARGUMENTS = "gen_ai.tool.call.arguments"
 RESULT = "gen_ai.tool.call.result"
 
-Content = Mapping[str, Union[str, bytes]]
+Content = Mapping[str, str | bytes]
 """Erasable payloads by name, such as `{PROMPT: "Refund customer 7"}`."""
 
 EVENT_ID_BYTES = 16

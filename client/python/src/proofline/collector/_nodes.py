@@ -9,9 +9,9 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from typing import Any, Callable, TypeVar
+from typing import Any
 
 import grpc
 from google.protobuf.message import DecodeError, Message
@@ -22,8 +22,6 @@ from proofline.v1.api_pb2 import GetCertificatesRequest, GetCertificatesResponse
 from . import _renewal
 from ._errors import ConfigError, Refused, Unavailable
 from ._profile import Endpoint, Profile, Tls, read_profile
-
-M = TypeVar("M", bound=Message)
 
 _log = logging.getLogger("proofline.collector")
 
@@ -109,7 +107,7 @@ class Nodes:
     def __len__(self) -> int:
         return len(self._profile.endpoints)
 
-    def call(
+    def call[M: Message](
         self,
         method: str,
         request: Message,
@@ -136,7 +134,9 @@ class Nodes:
             except Retryable as refusal:
                 attempts.retry(refusal)
 
-    def stream(self, method: str, request: Message, response: type[M]) -> Iterator[M]:
+    def stream[M: Message](
+        self, method: str, request: Message, response: type[M]
+    ) -> Iterator[M]:
         """Yields a few seconds of an endless stream. Raises if the node fails."""
         self._keep_certificate(_ATTEMPT_FIRST_S)
         endpoint, channel = self._connect()
@@ -348,7 +348,7 @@ def _retry_if_closed() -> Iterator[None]:
         raise Retryable(str(error), "CANCELLED") from error
 
 
-def _signature(
+def _signature[M: Message](
     method: str, request: Message, response: type[M]
 ) -> tuple[str, Callable[[Any], bytes], Callable[[bytes], M]]:
     path = f"/proofline.v1.{method}"

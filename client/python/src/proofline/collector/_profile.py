@@ -6,7 +6,7 @@ import base64
 import ipaddress
 import os
 import re
-import sys
+import tomllib
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -16,11 +16,6 @@ from proofline._text import read_text
 from proofline.v1 import event_pb2
 
 from ._errors import ConfigError
-
-if sys.version_info >= (3, 11):
-    import tomllib
-else:
-    import tomli as tomllib
 
 _KEYS = {"origin", "endpoints", "policy", "tls", "collector"}
 _UNUSED_KEYS = {"discover", "logs", "tenant_keys", "operator"}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
@@ -16,8 +15,6 @@ from ._checkpoint import HASH_BYTES, LOG_SPAN, Checkpoint, split_origin
 from ._errors import ProofUndecided, ProofWrong
 from ._policy import Policy
 from ._results import Proof
-
-M = TypeVar("M", bound=Message)
 
 
 def check_proof(proven: ProvenEntry, note: bytes, policy: Policy, ledger: str) -> Proof:
@@ -126,7 +123,7 @@ def _is_included(proven: ProvenEntry, position: int, checkpoint: Checkpoint) -> 
     return last == 0 and root == checkpoint.root
 
 
-def _decode_known(kind: type[M], encoded: bytes) -> M:
+def _decode_known[M: Message](kind: type[M], encoded: bytes) -> M:
     """Drops the fields that a later release has added. The proof covers them."""
     try:
         message = kind.FromString(encoded)

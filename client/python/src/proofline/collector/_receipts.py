@@ -19,7 +19,9 @@ def split_response(batch: Batch, response: AppendResponse) -> list[Receipt]:
         raise ProofWrong("a node returned the receipt of another batch")
 
     receipts = []
-    for offset, (event, result) in enumerate(zip(batch.events, response.events)):
+    for offset, (event, result) in enumerate(
+        zip(batch.events, response.events, strict=False)
+    ):
         position = BatchPosition(
             collector_id=batch.collector_id,
             lane=batch.lane,

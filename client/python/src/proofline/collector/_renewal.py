@@ -51,7 +51,7 @@ def install(tls: Tls, pem: bytes) -> bool:
     if renewed.not_valid_before_utc.timestamp() > time.time():
         raise ValueError("a node sent one that is not valid yet")
     roots = x509.load_pem_x509_certificates(tls.roots)
-    is_linked = all(map(_is_issued_by, chain, chain[1:]))
+    is_linked = all(map(_is_issued_by, chain, chain[1:], strict=False))
     if not (is_linked and any(_is_issued_by(chain[-1], root) for root in roots)):
         raise ValueError("a node sent one that the profile's roots did not sign")
     if _OTHER_PEM.search(tls.certificate):
@@ -77,7 +77,7 @@ def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bo
     try:
         certificate.verify_directly_issued_by(issuer)
         return issuer.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
-    except (InvalidSignature, TypeError, ValueError, x509.ExtensionNotFound):
+    except InvalidSignature, TypeError, ValueError, x509.ExtensionNotFound:
         return False
 
 

@@ -65,7 +65,9 @@ class Uploader:
             raise Refused("a node did not report on every payload", "INTERNAL")
 
         done, failures, kept = [], [], None
-        for (payload_id, payload), status in zip(batch.items(), response.statuses):
+        for (payload_id, payload), status in zip(
+            batch.items(), response.statuses, strict=False
+        ):
             refusal = _refusal(payload, status)
             if refusal is None or refusal.reason in _UNWANTED:
                 done.append(payload_id)

@@ -11,7 +11,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -94,7 +95,7 @@ class ListLogsResponse(_message.Message):
     logs: _containers.RepeatedCompositeFieldContainer[LogSummary]
     unconfirmed: bool
     registrar_keys: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, logs: _Optional[_Iterable[_Union[LogSummary, _Mapping]]] = ..., unconfirmed: bool = ..., registrar_keys: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    def __init__(self, logs: _Optional[_Iterable[_Union[LogSummary, _Mapping]]] = ..., unconfirmed: _Optional[bool] = ..., registrar_keys: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class LogSummary(_message.Message):
     __slots__ = ("origin", "log_public_key", "nodes", "end", "last", "here")
@@ -110,7 +111,7 @@ class LogSummary(_message.Message):
     end: _entry_pb2.Predecessor
     last: _entry_pb2.ProvenEntry
     here: bool
-    def __init__(self, origin: _Optional[str] = ..., log_public_key: _Optional[bytes] = ..., nodes: _Optional[_Iterable[_Union[_entry_pb2.NodeKey, _Mapping]]] = ..., end: _Optional[_Union[_entry_pb2.Predecessor, _Mapping]] = ..., last: _Optional[_Union[_entry_pb2.ProvenEntry, _Mapping]] = ..., here: bool = ...) -> None: ...
+    def __init__(self, origin: _Optional[str] = ..., log_public_key: _Optional[bytes] = ..., nodes: _Optional[_Iterable[_Union[_entry_pb2.NodeKey, _Mapping]]] = ..., end: _Optional[_Union[_entry_pb2.Predecessor, _Mapping]] = ..., last: _Optional[_Union[_entry_pb2.ProvenEntry, _Mapping]] = ..., here: _Optional[bool] = ...) -> None: ...
 
 class PrepareSuccessorRequest(_message.Message):
     __slots__ = ("log_public_key",)
@@ -130,7 +131,7 @@ class PrepareSuccessorResponse(_message.Message):
     voters: _containers.RepeatedCompositeFieldContainer[Readiness]
     witnesses: _containers.RepeatedCompositeFieldContainer[Readiness]
     ready: bool
-    def __init__(self, successor_origin: _Optional[str] = ..., log_public_key: _Optional[bytes] = ..., voters: _Optional[_Iterable[_Union[Readiness, _Mapping]]] = ..., witnesses: _Optional[_Iterable[_Union[Readiness, _Mapping]]] = ..., ready: bool = ...) -> None: ...
+    def __init__(self, successor_origin: _Optional[str] = ..., log_public_key: _Optional[bytes] = ..., voters: _Optional[_Iterable[_Union[Readiness, _Mapping]]] = ..., witnesses: _Optional[_Iterable[_Union[Readiness, _Mapping]]] = ..., ready: _Optional[bool] = ...) -> None: ...
 
 class Readiness(_message.Message):
     __slots__ = ("name", "problem", "working")
@@ -140,7 +141,7 @@ class Readiness(_message.Message):
     name: str
     problem: str
     working: bool
-    def __init__(self, name: _Optional[str] = ..., problem: _Optional[str] = ..., working: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., problem: _Optional[str] = ..., working: _Optional[bool] = ...) -> None: ...
 
 class AdmitReaderRequest(_message.Message):
     __slots__ = ("log", "reader", "kind", "question", "purpose", "collector_id")
@@ -176,7 +177,7 @@ class ProveRowsRequest(_message.Message):
     from_key: bytes
     page_size: int
     starting_state: bool
-    def __init__(self, log: _Optional[int] = ..., table: _Optional[str] = ..., from_key: _Optional[bytes] = ..., page_size: _Optional[int] = ..., starting_state: bool = ...) -> None: ...
+    def __init__(self, log: _Optional[int] = ..., table: _Optional[str] = ..., from_key: _Optional[bytes] = ..., page_size: _Optional[int] = ..., starting_state: _Optional[bool] = ...) -> None: ...
 
 class ProveRowsResponse(_message.Message):
     __slots__ = ("rows",)
@@ -464,7 +465,7 @@ class ListApprovalsRequest(_message.Message):
     answered: bool
     page_size: int
     after_intent_index: int
-    def __init__(self, tenant_id: _Optional[str] = ..., answered: bool = ..., page_size: _Optional[int] = ..., after_intent_index: _Optional[int] = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., answered: _Optional[bool] = ..., page_size: _Optional[int] = ..., after_intent_index: _Optional[int] = ...) -> None: ...
 
 class ListApprovalsResponse(_message.Message):
     __slots__ = ("approvals", "next_after")
@@ -524,7 +525,7 @@ class Approval(_message.Message):
     scope_until_unix_ns: int
     approvers: _containers.RepeatedCompositeFieldContainer[_approver_pb2.Approver]
     still_needed: _containers.RepeatedCompositeFieldContainer[_approver_pb2.ApproverQuorum]
-    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., intent_index: _Optional[int] = ..., requester: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., rules: _Optional[_Iterable[str]] = ..., action_digest: _Optional[bytes] = ..., verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., asked_unix_ns: _Optional[int] = ..., expires_unix_ns: _Optional[int] = ..., resolved_index: _Optional[int] = ..., used_by_index: _Optional[int] = ..., withdrawn_index: _Optional[int] = ..., intent: _Optional[_Union[_event_pb2.ActionIntent, _Mapping]] = ..., payloads: _Optional[_Iterable[_Union[_event_pb2.Commitment, _Mapping]]] = ..., observed_unix_ns: _Optional[int] = ..., over_by_index: _Optional[int] = ..., provenance: _Optional[_Union[_event_pb2.Provenance, _Mapping]] = ..., resolution: _Optional[_Union[OperatorDecision, _Mapping]] = ..., withdrawal: _Optional[_Union[OperatorDecision, _Mapping]] = ..., confirmation: bool = ..., scope_until_unix_ns: _Optional[int] = ..., approvers: _Optional[_Iterable[_Union[_approver_pb2.Approver, _Mapping]]] = ..., still_needed: _Optional[_Iterable[_Union[_approver_pb2.ApproverQuorum, _Mapping]]] = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., intent_index: _Optional[int] = ..., requester: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., rules: _Optional[_Iterable[str]] = ..., action_digest: _Optional[bytes] = ..., verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., asked_unix_ns: _Optional[int] = ..., expires_unix_ns: _Optional[int] = ..., resolved_index: _Optional[int] = ..., used_by_index: _Optional[int] = ..., withdrawn_index: _Optional[int] = ..., intent: _Optional[_Union[_event_pb2.ActionIntent, _Mapping]] = ..., payloads: _Optional[_Iterable[_Union[_event_pb2.Commitment, _Mapping]]] = ..., observed_unix_ns: _Optional[int] = ..., over_by_index: _Optional[int] = ..., provenance: _Optional[_Union[_event_pb2.Provenance, _Mapping]] = ..., resolution: _Optional[_Union[OperatorDecision, _Mapping]] = ..., withdrawal: _Optional[_Union[OperatorDecision, _Mapping]] = ..., confirmation: _Optional[bool] = ..., scope_until_unix_ns: _Optional[int] = ..., approvers: _Optional[_Iterable[_Union[_approver_pb2.Approver, _Mapping]]] = ..., still_needed: _Optional[_Iterable[_Union[_approver_pb2.ApproverQuorum, _Mapping]]] = ...) -> None: ...
 
 class OperatorDecision(_message.Message):
     __slots__ = ("index", "committed_unix_ns", "operator_ids", "reason")
@@ -568,7 +569,7 @@ class ListUnresolvedResponse(_message.Message):
     is_whole: bool
     tokens: _containers.RepeatedCompositeFieldContainer[LiveToken]
     are_tokens_whole: bool
-    def __init__(self, intents: _Optional[_Iterable[_Union[UnresolvedIntent, _Mapping]]] = ..., next_after: _Optional[int] = ..., next_after_tenant_id: _Optional[str] = ..., is_whole: bool = ..., tokens: _Optional[_Iterable[_Union[LiveToken, _Mapping]]] = ..., are_tokens_whole: bool = ...) -> None: ...
+    def __init__(self, intents: _Optional[_Iterable[_Union[UnresolvedIntent, _Mapping]]] = ..., next_after: _Optional[int] = ..., next_after_tenant_id: _Optional[str] = ..., is_whole: _Optional[bool] = ..., tokens: _Optional[_Iterable[_Union[LiveToken, _Mapping]]] = ..., are_tokens_whole: _Optional[bool] = ...) -> None: ...
 
 class LiveToken(_message.Message):
     __slots__ = ("token_id", "session_id", "audience", "scopes", "expires_unix_ns")
@@ -602,7 +603,7 @@ class UnresolvedIntent(_message.Message):
     tool: str
     event_id: bytes
     awaits_confirmation: bool
-    def __init__(self, index: _Optional[int] = ..., committed_unix_ns: _Optional[int] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., tool: _Optional[str] = ..., event_id: _Optional[bytes] = ..., awaits_confirmation: bool = ...) -> None: ...
+    def __init__(self, index: _Optional[int] = ..., committed_unix_ns: _Optional[int] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., tool: _Optional[str] = ..., event_id: _Optional[bytes] = ..., awaits_confirmation: _Optional[bool] = ...) -> None: ...
 
 class ListIncidentsRequest(_message.Message):
     __slots__ = ("tenant_id", "closed", "after_incident_id", "page_size")
@@ -614,7 +615,7 @@ class ListIncidentsRequest(_message.Message):
     closed: bool
     after_incident_id: str
     page_size: int
-    def __init__(self, tenant_id: _Optional[str] = ..., closed: bool = ..., after_incident_id: _Optional[str] = ..., page_size: _Optional[int] = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., closed: _Optional[bool] = ..., after_incident_id: _Optional[str] = ..., page_size: _Optional[int] = ...) -> None: ...
 
 class ListIncidentsResponse(_message.Message):
     __slots__ = ("incidents", "next_after")
@@ -670,7 +671,7 @@ class PseudonymKeyList(_message.Message):
     keys: _containers.RepeatedCompositeFieldContainer[ListedKey]
     used_before_list: bool
     overflowed: bool
-    def __init__(self, keys: _Optional[_Iterable[_Union[ListedKey, _Mapping]]] = ..., used_before_list: bool = ..., overflowed: bool = ...) -> None: ...
+    def __init__(self, keys: _Optional[_Iterable[_Union[ListedKey, _Mapping]]] = ..., used_before_list: _Optional[bool] = ..., overflowed: _Optional[bool] = ...) -> None: ...
 
 class ListedKey(_message.Message):
     __slots__ = ("fingerprint", "index", "collector_id", "retired")
@@ -682,7 +683,7 @@ class ListedKey(_message.Message):
     index: int
     collector_id: str
     retired: bool
-    def __init__(self, fingerprint: _Optional[bytes] = ..., index: _Optional[int] = ..., collector_id: _Optional[str] = ..., retired: bool = ...) -> None: ...
+    def __init__(self, fingerprint: _Optional[bytes] = ..., index: _Optional[int] = ..., collector_id: _Optional[str] = ..., retired: _Optional[bool] = ...) -> None: ...
 
 class ListHoldsRequest(_message.Message):
     __slots__ = ("tenant_id", "released", "after_id", "page_size")
@@ -694,7 +695,7 @@ class ListHoldsRequest(_message.Message):
     released: bool
     after_id: int
     page_size: int
-    def __init__(self, tenant_id: _Optional[str] = ..., released: bool = ..., after_id: _Optional[int] = ..., page_size: _Optional[int] = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., released: _Optional[bool] = ..., after_id: _Optional[int] = ..., page_size: _Optional[int] = ...) -> None: ...
 
 class ListHoldsResponse(_message.Message):
     __slots__ = ("holds", "next_after")
@@ -804,7 +805,7 @@ class ToolSummary(_message.Message):
     pinned_sha256: _containers.RepeatedScalarFieldContainer[bytes]
     drift: bool
     reported_by: str
-    def __init__(self, server_id: _Optional[str] = ..., tool_name: _Optional[str] = ..., first_sha256: _Optional[bytes] = ..., newest_sha256: _Optional[bytes] = ..., newest_unix_ns: _Optional[int] = ..., pinned_sha256: _Optional[_Iterable[bytes]] = ..., drift: bool = ..., reported_by: _Optional[str] = ...) -> None: ...
+    def __init__(self, server_id: _Optional[str] = ..., tool_name: _Optional[str] = ..., first_sha256: _Optional[bytes] = ..., newest_sha256: _Optional[bytes] = ..., newest_unix_ns: _Optional[int] = ..., pinned_sha256: _Optional[_Iterable[bytes]] = ..., drift: _Optional[bool] = ..., reported_by: _Optional[str] = ...) -> None: ...
 
 class GetCollectorHeadRequest(_message.Message):
     __slots__ = ("collector_id", "lane")
@@ -834,7 +835,7 @@ class GetCollectorHeadResponse(_message.Message):
     last_committed_unix_ns: int
     pseudonym_keys: PseudonymKeyList
     predates_key_list: bool
-    def __init__(self, epoch: _Optional[int] = ..., last: _Optional[_Union[LaneHead, _Mapping]] = ..., closed: bool = ..., registration: _Optional[_Union[_entry_pb2.RegisterCollector, _Mapping]] = ..., payload_bytes_used: _Optional[int] = ..., apply_version: _Optional[int] = ..., last_committed_unix_ns: _Optional[int] = ..., pseudonym_keys: _Optional[_Union[PseudonymKeyList, _Mapping]] = ..., predates_key_list: bool = ...) -> None: ...
+    def __init__(self, epoch: _Optional[int] = ..., last: _Optional[_Union[LaneHead, _Mapping]] = ..., closed: _Optional[bool] = ..., registration: _Optional[_Union[_entry_pb2.RegisterCollector, _Mapping]] = ..., payload_bytes_used: _Optional[int] = ..., apply_version: _Optional[int] = ..., last_committed_unix_ns: _Optional[int] = ..., pseudonym_keys: _Optional[_Union[PseudonymKeyList, _Mapping]] = ..., predates_key_list: _Optional[bool] = ...) -> None: ...
 
 class FindEventsRequest(_message.Message):
     __slots__ = ("collector_id", "events")
@@ -860,7 +861,7 @@ class FindEventsResponse(_message.Message):
     indexes: _containers.RepeatedScalarFieldContainer[int]
     apply_version: int
     whole_history: bool
-    def __init__(self, indexes: _Optional[_Iterable[int]] = ..., apply_version: _Optional[int] = ..., whole_history: bool = ...) -> None: ...
+    def __init__(self, indexes: _Optional[_Iterable[int]] = ..., apply_version: _Optional[int] = ..., whole_history: _Optional[bool] = ...) -> None: ...
 
 class GetSessionBindingRequest(_message.Message):
     __slots__ = ("collector_id", "tenant_id", "session_id", "vantage", "agent_id", "series")
@@ -902,7 +903,7 @@ class GetSessionBindingResponse(_message.Message):
     agent_known: bool
     current_session_id: str
     current_until_unix_ns: int
-    def __init__(self, known: bool = ..., initiator: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., parent_session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., has_calls: bool = ..., project: _Optional[bytes] = ..., purpose_id: _Optional[str] = ..., project_path: _Optional[bytes] = ..., agent_known: bool = ..., current_session_id: _Optional[str] = ..., current_until_unix_ns: _Optional[int] = ...) -> None: ...
+    def __init__(self, known: _Optional[bool] = ..., initiator: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., parent_session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., has_calls: _Optional[bool] = ..., project: _Optional[bytes] = ..., purpose_id: _Optional[str] = ..., project_path: _Optional[bytes] = ..., agent_known: _Optional[bool] = ..., current_session_id: _Optional[str] = ..., current_until_unix_ns: _Optional[int] = ...) -> None: ...
 
 class ListErasuresRequest(_message.Message):
     __slots__ = ("collector_id", "after")
@@ -936,7 +937,7 @@ class GetCheckpointRequest(_message.Message):
     WITH_FORMER_FIELD_NUMBER: _ClassVar[int]
     covering_all: bool
     with_former: bool
-    def __init__(self, covering_all: bool = ..., with_former: bool = ...) -> None: ...
+    def __init__(self, covering_all: _Optional[bool] = ..., with_former: _Optional[bool] = ...) -> None: ...
 
 class GetCheckpointResponse(_message.Message):
     __slots__ = ("checkpoint", "log_size", "former")
@@ -980,7 +981,7 @@ class ReadEntriesRequest(_message.Message):
     from_index: int
     limit: int
     follow: bool
-    def __init__(self, from_index: _Optional[int] = ..., limit: _Optional[int] = ..., follow: bool = ...) -> None: ...
+    def __init__(self, from_index: _Optional[int] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ...) -> None: ...
 
 class ReadEntriesResponse(_message.Message):
     __slots__ = ("first_index", "entries")
@@ -1030,7 +1031,7 @@ class SessionSummary(_message.Message):
     first_index: int
     last_index: int
     sealed: bool
-    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., parent_session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., initiator: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., entries: _Optional[int] = ..., first_index: _Optional[int] = ..., last_index: _Optional[int] = ..., sealed: bool = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., parent_session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., initiator: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., entries: _Optional[int] = ..., first_index: _Optional[int] = ..., last_index: _Optional[int] = ..., sealed: _Optional[bool] = ...) -> None: ...
 
 class ListSessionRequest(_message.Message):
     __slots__ = ("tenant_id", "session_id", "from_position", "page_size")
@@ -1064,7 +1065,7 @@ class ListSessionResponse(_message.Message):
     rejected: _containers.RepeatedScalarFieldContainer[int]
     rejected_unknown: bool
     unsigned: bool
-    def __init__(self, session: _Optional[_Union[SessionSummary, _Mapping]] = ..., checkpoint: _Optional[bytes] = ..., members: _Optional[_Iterable[_Union[_entry_pb2.SessionMember, _Mapping]]] = ..., statements: _Optional[_Iterable[_Union[_entry_pb2.BatchStatement, _Mapping]]] = ..., last: _Optional[_Union[_entry_pb2.ProvenEntry, _Mapping]] = ..., next_position: _Optional[int] = ..., rejected: _Optional[_Iterable[int]] = ..., rejected_unknown: bool = ..., unsigned: bool = ...) -> None: ...
+    def __init__(self, session: _Optional[_Union[SessionSummary, _Mapping]] = ..., checkpoint: _Optional[bytes] = ..., members: _Optional[_Iterable[_Union[_entry_pb2.SessionMember, _Mapping]]] = ..., statements: _Optional[_Iterable[_Union[_entry_pb2.BatchStatement, _Mapping]]] = ..., last: _Optional[_Union[_entry_pb2.ProvenEntry, _Mapping]] = ..., next_position: _Optional[int] = ..., rejected: _Optional[_Iterable[int]] = ..., rejected_unknown: _Optional[bool] = ..., unsigned: _Optional[bool] = ...) -> None: ...
 
 class GetInclusionProofRequest(_message.Message):
     __slots__ = ("index",)
@@ -1276,7 +1277,7 @@ class CollectorSummary(_message.Message):
     revoked_at_index: int
     privacy_check: bool
     map_exempt: bool
-    def __init__(self, registration: _Optional[_Union[_entry_pb2.RegisterCollector, _Mapping]] = ..., valid_from_index: _Optional[int] = ..., revoked_at_index: _Optional[int] = ..., privacy_check: bool = ..., map_exempt: bool = ...) -> None: ...
+    def __init__(self, registration: _Optional[_Union[_entry_pb2.RegisterCollector, _Mapping]] = ..., valid_from_index: _Optional[int] = ..., revoked_at_index: _Optional[int] = ..., privacy_check: _Optional[bool] = ..., map_exempt: _Optional[bool] = ...) -> None: ...
 
 class ListOperatorsRequest(_message.Message):
     __slots__ = ("after_operator_id", "page_size", "approving_in_tenant")
@@ -1376,7 +1377,7 @@ class ClientStatus(_message.Message):
     renewal_fetched_unix_ns: int
     shut_out_unix_s: int
     at_risk: bool
-    def __init__(self, spiffe_id: _Optional[str] = ..., roles: _Optional[_Iterable[_Union[_entry_pb2.Role, str]]] = ..., last_call_unix_ns: _Optional[int] = ..., release: _Optional[str] = ..., apply_version_known: _Optional[int] = ..., reads_rules: bool = ..., public_key_sha256: _Optional[bytes] = ..., not_before_unix_s: _Optional[int] = ..., not_after_unix_s: _Optional[int] = ..., renewal_not_after_unix_s: _Optional[int] = ..., renewal_fetched_unix_ns: _Optional[int] = ..., shut_out_unix_s: _Optional[int] = ..., at_risk: bool = ...) -> None: ...
+    def __init__(self, spiffe_id: _Optional[str] = ..., roles: _Optional[_Iterable[_Union[_entry_pb2.Role, str]]] = ..., last_call_unix_ns: _Optional[int] = ..., release: _Optional[str] = ..., apply_version_known: _Optional[int] = ..., reads_rules: _Optional[bool] = ..., public_key_sha256: _Optional[bytes] = ..., not_before_unix_s: _Optional[int] = ..., not_after_unix_s: _Optional[int] = ..., renewal_not_after_unix_s: _Optional[int] = ..., renewal_fetched_unix_ns: _Optional[int] = ..., shut_out_unix_s: _Optional[int] = ..., at_risk: _Optional[bool] = ...) -> None: ...
 
 class Redundancy(_message.Message):
     __slots__ = ("registrars", "responders", "administrators", "ended_logs", "last_backup_unix_ns", "loss_reports", "last_backup_content")
@@ -1480,7 +1481,7 @@ class NodeStatus(_message.Message):
     backups: _containers.RepeatedCompositeFieldContainer[BackupRecord]
     shared_logs: _containers.RepeatedScalarFieldContainer[int]
     last_backup_content: BackupContent
-    def __init__(self, node_id: _Optional[int] = ..., name: _Optional[str] = ..., peer_address: _Optional[str] = ..., client_address: _Optional[str] = ..., role: _Optional[_Union[NodeRole, str]] = ..., error: _Optional[str] = ..., tree_size: _Optional[int] = ..., log_root: _Optional[bytes] = ..., state_digest: _Optional[bytes] = ..., applied_log_index: _Optional[int] = ..., checkpoint_size: _Optional[int] = ..., clock_offset_ms: _Optional[int] = ..., version: _Optional[str] = ..., commitment_size: _Optional[int] = ..., payloads: _Optional[_Union[PayloadProgress, _Mapping]] = ..., answered_size: _Optional[int] = ..., commit: _Optional[str] = ..., apply_version_known: _Optional[int] = ..., unreached: _Optional[_Iterable[_Union[Unreached, _Mapping]]] = ..., ending: _Optional[_Iterable[_Union[EndingCertificate, _Mapping]]] = ..., ended_logs: _Optional[_Iterable[int]] = ..., applied_log_index_exact: bool = ..., diverged: _Optional[_Iterable[_Union[Divergence, _Mapping]]] = ..., moved_logs: _Optional[_Iterable[int]] = ..., last_backup_unix_ns: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[HealthProblem, _Mapping]]] = ..., retention_unix_ns: _Optional[int] = ..., unchecked_entries: _Optional[int] = ..., backups: _Optional[_Iterable[_Union[BackupRecord, _Mapping]]] = ..., shared_logs: _Optional[_Iterable[int]] = ..., last_backup_content: _Optional[_Union[BackupContent, str]] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[int] = ..., name: _Optional[str] = ..., peer_address: _Optional[str] = ..., client_address: _Optional[str] = ..., role: _Optional[_Union[NodeRole, str]] = ..., error: _Optional[str] = ..., tree_size: _Optional[int] = ..., log_root: _Optional[bytes] = ..., state_digest: _Optional[bytes] = ..., applied_log_index: _Optional[int] = ..., checkpoint_size: _Optional[int] = ..., clock_offset_ms: _Optional[int] = ..., version: _Optional[str] = ..., commitment_size: _Optional[int] = ..., payloads: _Optional[_Union[PayloadProgress, _Mapping]] = ..., answered_size: _Optional[int] = ..., commit: _Optional[str] = ..., apply_version_known: _Optional[int] = ..., unreached: _Optional[_Iterable[_Union[Unreached, _Mapping]]] = ..., ending: _Optional[_Iterable[_Union[EndingCertificate, _Mapping]]] = ..., ended_logs: _Optional[_Iterable[int]] = ..., applied_log_index_exact: _Optional[bool] = ..., diverged: _Optional[_Iterable[_Union[Divergence, _Mapping]]] = ..., moved_logs: _Optional[_Iterable[int]] = ..., last_backup_unix_ns: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[HealthProblem, _Mapping]]] = ..., retention_unix_ns: _Optional[int] = ..., unchecked_entries: _Optional[int] = ..., backups: _Optional[_Iterable[_Union[BackupRecord, _Mapping]]] = ..., shared_logs: _Optional[_Iterable[int]] = ..., last_backup_content: _Optional[_Union[BackupContent, str]] = ...) -> None: ...
 
 class BackupRecord(_message.Message):
     __slots__ = ("backup_id", "size", "address_digest")
@@ -1558,7 +1559,7 @@ class ChangeMembershipRequest(_message.Message):
     remove: _containers.RepeatedScalarFieldContainer[int]
     catch_up_within_s: int
     lose_payloads: bool
-    def __init__(self, add: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., remove: _Optional[_Iterable[int]] = ..., catch_up_within_s: _Optional[int] = ..., lose_payloads: bool = ...) -> None: ...
+    def __init__(self, add: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., remove: _Optional[_Iterable[int]] = ..., catch_up_within_s: _Optional[int] = ..., lose_payloads: _Optional[bool] = ...) -> None: ...
 
 class Member(_message.Message):
     __slots__ = ("node_id", "peer_address", "client_address", "name")
@@ -1626,7 +1627,7 @@ class ListContainmentsRequest(_message.Message):
     released: bool
     after_id: int
     page_size: int
-    def __init__(self, tenant_id: _Optional[str] = ..., released: bool = ..., after_id: _Optional[int] = ..., page_size: _Optional[int] = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., released: _Optional[bool] = ..., after_id: _Optional[int] = ..., page_size: _Optional[int] = ...) -> None: ...
 
 class ListContainmentsResponse(_message.Message):
     __slots__ = ("containments", "next_after")
@@ -1662,7 +1663,7 @@ class ContainmentSummary(_message.Message):
     in_use: _containers.RepeatedCompositeFieldContainer[_containment_pb2.IdentityInUse]
     order: OperatorDecision
     release: OperatorDecision
-    def __init__(self, containment_id: _Optional[int] = ..., action: _Optional[_Union[_containment_pb2.ContainmentAction, str]] = ..., targets: _Optional[_Iterable[_Union[_containment_pb2.Target, _Mapping]]] = ..., cause_index: _Optional[int] = ..., began_unix_ns: _Optional[int] = ..., released_by_index: _Optional[int] = ..., reason: _Optional[str] = ..., incident_id: _Optional[str] = ..., incomplete: bool = ..., in_use: _Optional[_Iterable[_Union[_containment_pb2.IdentityInUse, _Mapping]]] = ..., order: _Optional[_Union[OperatorDecision, _Mapping]] = ..., release: _Optional[_Union[OperatorDecision, _Mapping]] = ...) -> None: ...
+    def __init__(self, containment_id: _Optional[int] = ..., action: _Optional[_Union[_containment_pb2.ContainmentAction, str]] = ..., targets: _Optional[_Iterable[_Union[_containment_pb2.Target, _Mapping]]] = ..., cause_index: _Optional[int] = ..., began_unix_ns: _Optional[int] = ..., released_by_index: _Optional[int] = ..., reason: _Optional[str] = ..., incident_id: _Optional[str] = ..., incomplete: _Optional[bool] = ..., in_use: _Optional[_Iterable[_Union[_containment_pb2.IdentityInUse, _Mapping]]] = ..., order: _Optional[_Union[OperatorDecision, _Mapping]] = ..., release: _Optional[_Union[OperatorDecision, _Mapping]] = ...) -> None: ...
 
 class GetContainmentStatusRequest(_message.Message):
     __slots__ = ("tenant_id", "subjects", "min_size")
@@ -1690,7 +1691,7 @@ class ContainmentStatus(_message.Message):
     too_wide: bool
     ancestors: _containers.RepeatedScalarFieldContainer[str]
     agent_id: str
-    def __init__(self, containments: _Optional[_Iterable[_Union[CoveringContainment, _Mapping]]] = ..., too_wide: bool = ..., ancestors: _Optional[_Iterable[str]] = ..., agent_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, containments: _Optional[_Iterable[_Union[CoveringContainment, _Mapping]]] = ..., too_wide: _Optional[bool] = ..., ancestors: _Optional[_Iterable[str]] = ..., agent_id: _Optional[str] = ...) -> None: ...
 
 class CoveringContainment(_message.Message):
     __slots__ = ("containment_id", "action")
@@ -1804,7 +1805,7 @@ class RecordedDelivery(_message.Message):
     change_unix_ns: int
     delivery: _outlet_pb2.OutletDelivery
     of_event: bool
-    def __init__(self, index: _Optional[int] = ..., committed_unix_ns: _Optional[int] = ..., change_unix_ns: _Optional[int] = ..., delivery: _Optional[_Union[_outlet_pb2.OutletDelivery, _Mapping]] = ..., of_event: bool = ...) -> None: ...
+    def __init__(self, index: _Optional[int] = ..., committed_unix_ns: _Optional[int] = ..., change_unix_ns: _Optional[int] = ..., delivery: _Optional[_Union[_outlet_pb2.OutletDelivery, _Mapping]] = ..., of_event: _Optional[bool] = ...) -> None: ...
 
 class PendingDelivery(_message.Message):
     __slots__ = ("entry_index", "ordinal", "jti", "change_unix_ns", "containment_id", "signal", "escalated")
@@ -1822,7 +1823,7 @@ class PendingDelivery(_message.Message):
     containment_id: int
     signal: _outlet_pb2.Signal
     escalated: bool
-    def __init__(self, entry_index: _Optional[int] = ..., ordinal: _Optional[int] = ..., jti: _Optional[str] = ..., change_unix_ns: _Optional[int] = ..., containment_id: _Optional[int] = ..., signal: _Optional[_Union[_outlet_pb2.Signal, _Mapping]] = ..., escalated: bool = ...) -> None: ...
+    def __init__(self, entry_index: _Optional[int] = ..., ordinal: _Optional[int] = ..., jti: _Optional[str] = ..., change_unix_ns: _Optional[int] = ..., containment_id: _Optional[int] = ..., signal: _Optional[_Union[_outlet_pb2.Signal, _Mapping]] = ..., escalated: _Optional[bool] = ...) -> None: ...
 
 class AfterContainmentRequest(_message.Message):
     __slots__ = ("tenant_id", "containment_id", "after_index", "page_size")
@@ -1846,7 +1847,7 @@ class AfterContainmentResponse(_message.Message):
     entries: _containers.RepeatedCompositeFieldContainer[AfterEntry]
     next_after: int
     rejected_unknown: bool
-    def __init__(self, containment: _Optional[_Union[ContainmentSummary, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[AfterEntry, _Mapping]]] = ..., next_after: _Optional[int] = ..., rejected_unknown: bool = ...) -> None: ...
+    def __init__(self, containment: _Optional[_Union[ContainmentSummary, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[AfterEntry, _Mapping]]] = ..., next_after: _Optional[int] = ..., rejected_unknown: _Optional[bool] = ...) -> None: ...
 
 class AfterEntry(_message.Message):
     __slots__ = ("index", "delay_ns", "entry", "carried_out", "ended")
@@ -1894,7 +1895,7 @@ class GetCallResponse(_message.Message):
     OTHER_KEYS_FIELD_NUMBER: _ClassVar[int]
     calls: _containers.RepeatedCompositeFieldContainer[LoggedCall]
     other_keys: bool
-    def __init__(self, calls: _Optional[_Iterable[_Union[LoggedCall, _Mapping]]] = ..., other_keys: bool = ...) -> None: ...
+    def __init__(self, calls: _Optional[_Iterable[_Union[LoggedCall, _Mapping]]] = ..., other_keys: _Optional[bool] = ...) -> None: ...
 
 class LoggedCall(_message.Message):
     __slots__ = ("index", "entry", "state", "outcome_index", "report_digest", "stopped")
@@ -1910,4 +1911,4 @@ class LoggedCall(_message.Message):
     outcome_index: int
     report_digest: bytes
     stopped: bool
-    def __init__(self, index: _Optional[int] = ..., entry: _Optional[bytes] = ..., state: _Optional[_Union[CallState, str]] = ..., outcome_index: _Optional[int] = ..., report_digest: _Optional[bytes] = ..., stopped: bool = ...) -> None: ...
+    def __init__(self, index: _Optional[int] = ..., entry: _Optional[bytes] = ..., state: _Optional[_Union[CallState, str]] = ..., outcome_index: _Optional[int] = ..., report_digest: _Optional[bytes] = ..., stopped: _Optional[bool] = ...) -> None: ...

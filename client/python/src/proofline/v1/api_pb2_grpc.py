@@ -7,7 +7,7 @@ from proofline.v1 import api_pb2 as proofline_dot_v1_dot_api__pb2
 from proofline.v1 import completeness_pb2 as proofline_dot_v1_dot_completeness__pb2
 from proofline.v1 import tenant_record_pb2 as proofline_dot_v1_dot_tenant__record__pb2
 
-GRPC_GENERATED_VERSION = '1.71.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -20,14 +20,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in proofline/v1/api_pb2_grpc.py depends on'
+        + ' but the generated code in proofline/v1/api_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class IngestStub(object):
+class IngestStub:
     """The write path, used by collectors.
     """
 
@@ -94,7 +94,7 @@ class IngestStub(object):
                 _registered_method=True)
 
 
-class IngestServicer(object):
+class IngestServicer:
     """The write path, used by collectors.
     """
 
@@ -243,7 +243,7 @@ def add_IngestServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Ingest(object):
+class Ingest:
     """The write path, used by collectors.
     """
 
@@ -545,7 +545,7 @@ class Ingest(object):
             _registered_method=True)
 
 
-class AuditStub(object):
+class AuditStub:
     """Reads and proofs, for auditors, compliance teams and responders. Any node serves them, as of the latest published checkpoint. Once a log
     has a successor, the metadata `proofline-newest-log` must give the number of the newest log, and `proofline-log` may select an earlier
     one. See docs/operating/end-a-log.md.
@@ -639,7 +639,7 @@ class AuditStub(object):
                 _registered_method=True)
 
 
-class AuditServicer(object):
+class AuditServicer:
     """Reads and proofs, for auditors, compliance teams and responders. Any node serves them, as of the latest published checkpoint. Once a log
     has a successor, the metadata `proofline-newest-log` must give the number of the newest log, and `proofline-log` may select an earlier
     one. See docs/operating/end-a-log.md.
@@ -842,7 +842,7 @@ def add_AuditServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Audit(object):
+class Audit:
     """Reads and proofs, for auditors, compliance teams and responders. Any node serves them, as of the latest published checkpoint. Once a log
     has a successor, the metadata `proofline-newest-log` must give the number of the newest log, and `proofline-log` may select an earlier
     one. See docs/operating/end-a-log.md.
@@ -1281,7 +1281,7 @@ class Audit(object):
             _registered_method=True)
 
 
-class LogsStub(object):
+class LogsStub:
     """Manages the logs of a ledger: the first log and its successors.
     """
 
@@ -1323,7 +1323,7 @@ class LogsStub(object):
                 _registered_method=True)
 
 
-class LogsServicer(object):
+class LogsServicer:
     """Manages the logs of a ledger: the first log and its successors.
     """
 
@@ -1410,7 +1410,7 @@ def add_LogsServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Logs(object):
+class Logs:
     """Manages the logs of a ledger: the first log and its successors.
     """
 
@@ -1577,7 +1577,7 @@ class Logs(object):
             _registered_method=True)
 
 
-class ControlStub(object):
+class ControlStub:
     """Administration and incident response, for operators and responders.
     """
 
@@ -1714,7 +1714,7 @@ class ControlStub(object):
                 _registered_method=True)
 
 
-class ControlServicer(object):
+class ControlServicer:
     """Administration and incident response, for operators and responders.
     """
 
@@ -2023,7 +2023,7 @@ def add_ControlServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Control(object):
+class Control:
     """Administration and incident response, for operators and responders.
     """
 

@@ -6,7 +6,8 @@ from proofline.v1 import event_pb2 as _event_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -66,7 +67,7 @@ class FindSessionsRequest(_message.Message):
     before: int
     page_size: int
     summaries_only: bool
-    def __init__(self, tenant_id: _Optional[str] = ..., filter: _Optional[_Union[SessionFilter, _Mapping]] = ..., before: _Optional[int] = ..., page_size: _Optional[int] = ..., summaries_only: bool = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., filter: _Optional[_Union[SessionFilter, _Mapping]] = ..., before: _Optional[int] = ..., page_size: _Optional[int] = ..., summaries_only: _Optional[bool] = ...) -> None: ...
 
 class FindSessionsResponse(_message.Message):
     __slots__ = ("sessions", "next_before", "size")
@@ -98,7 +99,7 @@ class SessionOverview(_message.Message):
     refused: int
     unresolved: int
     vantages: _containers.RepeatedScalarFieldContainer[_event_pb2.Vantage]
-    def __init__(self, session: _Optional[_Union[_api_pb2.SessionSummary, _Mapping]] = ..., first_unix_ns: _Optional[int] = ..., last_unix_ns: _Optional[int] = ..., partial: bool = ..., purpose: _Optional[str] = ..., outcome: _Optional[_Union[_event_pb2.OutcomeStatus, str]] = ..., refused: _Optional[int] = ..., unresolved: _Optional[int] = ..., vantages: _Optional[_Iterable[_Union[_event_pb2.Vantage, str]]] = ...) -> None: ...
+    def __init__(self, session: _Optional[_Union[_api_pb2.SessionSummary, _Mapping]] = ..., first_unix_ns: _Optional[int] = ..., last_unix_ns: _Optional[int] = ..., partial: _Optional[bool] = ..., purpose: _Optional[str] = ..., outcome: _Optional[_Union[_event_pb2.OutcomeStatus, str]] = ..., refused: _Optional[int] = ..., unresolved: _Optional[int] = ..., vantages: _Optional[_Iterable[_Union[_event_pb2.Vantage, str]]] = ...) -> None: ...
 
 class CountKeysRequest(_message.Message):
     __slots__ = ("keys", "since_unix_ns", "list_rejections")
@@ -108,7 +109,7 @@ class CountKeysRequest(_message.Message):
     keys: _containers.RepeatedCompositeFieldContainer[_completeness_pb2.Key]
     since_unix_ns: int
     list_rejections: bool
-    def __init__(self, keys: _Optional[_Iterable[_Union[_completeness_pb2.Key, _Mapping]]] = ..., since_unix_ns: _Optional[int] = ..., list_rejections: bool = ...) -> None: ...
+    def __init__(self, keys: _Optional[_Iterable[_Union[_completeness_pb2.Key, _Mapping]]] = ..., since_unix_ns: _Optional[int] = ..., list_rejections: _Optional[bool] = ...) -> None: ...
 
 class CountKeysResponse(_message.Message):
     __slots__ = ("counts", "size", "rejections", "are_rejections_whole")
@@ -120,7 +121,7 @@ class CountKeysResponse(_message.Message):
     size: int
     rejections: _containers.RepeatedScalarFieldContainer[bytes]
     are_rejections_whole: bool
-    def __init__(self, counts: _Optional[_Iterable[_Union[KeyCount, _Mapping]]] = ..., size: _Optional[int] = ..., rejections: _Optional[_Iterable[bytes]] = ..., are_rejections_whole: bool = ...) -> None: ...
+    def __init__(self, counts: _Optional[_Iterable[_Union[KeyCount, _Mapping]]] = ..., size: _Optional[int] = ..., rejections: _Optional[_Iterable[bytes]] = ..., are_rejections_whole: _Optional[bool] = ...) -> None: ...
 
 class KeyCount(_message.Message):
     __slots__ = ("entries", "recent", "last_index", "last_unix_ns")

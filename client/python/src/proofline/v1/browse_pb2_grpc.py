@@ -5,7 +5,7 @@ import warnings
 
 from proofline.v1 import browse_pb2 as proofline_dot_v1_dot_browse__pb2
 
-GRPC_GENERATED_VERSION = '1.71.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in proofline/v1/browse_pb2_grpc.py depends on'
+        + ' but the generated code in proofline/v1/browse_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class BrowseStub(object):
+class BrowseStub:
     """Used by consoles, and by collectors that repair their journals. A log is selected with the same metadata as in `Audit`.
     """
 
@@ -67,7 +67,7 @@ class BrowseStub(object):
                 _registered_method=True)
 
 
-class BrowseServicer(object):
+class BrowseServicer:
     """Used by consoles, and by collectors that repair their journals. A log is selected with the same metadata as in `Audit`.
     """
 
@@ -155,7 +155,7 @@ def add_BrowseServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Browse(object):
+class Browse:
     """Used by consoles, and by collectors that repair their journals. A log is selected with the same metadata as in `Audit`.
     """
 

@@ -7,7 +7,7 @@ from proofline.v1 import api_pb2 as proofline_dot_v1_dot_api__pb2
 from proofline.v1 import cluster_pb2 as proofline_dot_v1_dot_cluster__pb2
 from proofline.v1 import entry_pb2 as proofline_dot_v1_dot_entry__pb2
 
-GRPC_GENERATED_VERSION = '1.71.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -20,14 +20,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in proofline/v1/cluster_pb2_grpc.py depends on'
+        + ' but the generated code in proofline/v1/cluster_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class ClusterStub(object):
+class ClusterStub:
     """Not in releases 0.1.0 and 0.2.0.
     """
 
@@ -79,7 +79,7 @@ class ClusterStub(object):
                 _registered_method=True)
 
 
-class ClusterServicer(object):
+class ClusterServicer:
     """Not in releases 0.1.0 and 0.2.0.
     """
 
@@ -192,7 +192,7 @@ def add_ClusterServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Cluster(object):
+class Cluster:
     """Not in releases 0.1.0 and 0.2.0.
     """
 

@@ -4,7 +4,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -150,7 +151,7 @@ class LineagePage(_message.Message):
     log_path: _containers.RepeatedScalarFieldContainer[bytes]
     statements: _containers.RepeatedCompositeFieldContainer[StatementPart]
     unsigned: bool
-    def __init__(self, number: _Optional[int] = ..., last: bool = ..., question: _Optional[_Union[LineageQuestion, _Mapping]] = ..., checkpoint: _Optional[bytes] = ..., commitment_index: _Optional[int] = ..., ranges: _Optional[_Iterable[_Union[KeyRange, _Mapping]]] = ..., entries: _Optional[_Iterable[_Union[IndexedEntry, _Mapping]]] = ..., log_path: _Optional[_Iterable[bytes]] = ..., statements: _Optional[_Iterable[_Union[StatementPart, _Mapping]]] = ..., unsigned: bool = ...) -> None: ...
+    def __init__(self, number: _Optional[int] = ..., last: _Optional[bool] = ..., question: _Optional[_Union[LineageQuestion, _Mapping]] = ..., checkpoint: _Optional[bytes] = ..., commitment_index: _Optional[int] = ..., ranges: _Optional[_Iterable[_Union[KeyRange, _Mapping]]] = ..., entries: _Optional[_Iterable[_Union[IndexedEntry, _Mapping]]] = ..., log_path: _Optional[_Iterable[bytes]] = ..., statements: _Optional[_Iterable[_Union[StatementPart, _Mapping]]] = ..., unsigned: _Optional[bool] = ...) -> None: ...
 
 class Registrations(_message.Message):
     __slots__ = ("entries", "log_path")
@@ -172,4 +173,4 @@ class WalkQuery(_message.Message):
     instances: _containers.RepeatedCompositeFieldContainer[Key]
     horizon: int
     all_heirs: bool
-    def __init__(self, question: _Optional[_Union[LineageQuestion, _Mapping]] = ..., data: _Optional[_Union[DataLinks, str]] = ..., instances: _Optional[_Iterable[_Union[Key, _Mapping]]] = ..., horizon: _Optional[int] = ..., all_heirs: bool = ...) -> None: ...
+    def __init__(self, question: _Optional[_Union[LineageQuestion, _Mapping]] = ..., data: _Optional[_Union[DataLinks, str]] = ..., instances: _Optional[_Iterable[_Union[Key, _Mapping]]] = ..., horizon: _Optional[int] = ..., all_heirs: _Optional[bool] = ...) -> None: ...

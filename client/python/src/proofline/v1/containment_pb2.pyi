@@ -2,7 +2,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -77,7 +78,7 @@ class Contain(_message.Message):
     reason: str
     incident_id: str
     with_identities: bool
-    def __init__(self, target: _Optional[_Union[Target, _Mapping]] = ..., action: _Optional[_Union[ContainmentAction, str]] = ..., reason: _Optional[str] = ..., incident_id: _Optional[str] = ..., with_identities: bool = ...) -> None: ...
+    def __init__(self, target: _Optional[_Union[Target, _Mapping]] = ..., action: _Optional[_Union[ContainmentAction, str]] = ..., reason: _Optional[str] = ..., incident_id: _Optional[str] = ..., with_identities: _Optional[bool] = ...) -> None: ...
 
 class Release(_message.Message):
     __slots__ = ("containment_id", "reason", "incident_id", "ends_hold")
@@ -89,7 +90,7 @@ class Release(_message.Message):
     reason: str
     incident_id: str
     ends_hold: bool
-    def __init__(self, containment_id: _Optional[int] = ..., reason: _Optional[str] = ..., incident_id: _Optional[str] = ..., ends_hold: bool = ...) -> None: ...
+    def __init__(self, containment_id: _Optional[int] = ..., reason: _Optional[str] = ..., incident_id: _Optional[str] = ..., ends_hold: _Optional[bool] = ...) -> None: ...
 
 class Containment(_message.Message):
     __slots__ = ("change", "containment_id", "action", "targets", "cause_index", "reason", "incident_id", "incomplete", "in_use", "released_hold_id")
@@ -113,7 +114,7 @@ class Containment(_message.Message):
     incomplete: bool
     in_use: _containers.RepeatedCompositeFieldContainer[IdentityInUse]
     released_hold_id: int
-    def __init__(self, change: _Optional[_Union[ContainmentChange, str]] = ..., containment_id: _Optional[int] = ..., action: _Optional[_Union[ContainmentAction, str]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., cause_index: _Optional[int] = ..., reason: _Optional[str] = ..., incident_id: _Optional[str] = ..., incomplete: bool = ..., in_use: _Optional[_Iterable[_Union[IdentityInUse, _Mapping]]] = ..., released_hold_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, change: _Optional[_Union[ContainmentChange, str]] = ..., containment_id: _Optional[int] = ..., action: _Optional[_Union[ContainmentAction, str]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., cause_index: _Optional[int] = ..., reason: _Optional[str] = ..., incident_id: _Optional[str] = ..., incomplete: _Optional[bool] = ..., in_use: _Optional[_Iterable[_Union[IdentityInUse, _Mapping]]] = ..., released_hold_id: _Optional[int] = ...) -> None: ...
 
 class IdentityInUse(_message.Message):
     __slots__ = ("target", "other_sessions")

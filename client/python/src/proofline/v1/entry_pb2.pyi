@@ -9,7 +9,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 from proofline.v1.severity_pb2 import Severity as Severity
 
 DESCRIPTOR: _descriptor.FileDescriptor
@@ -383,7 +384,7 @@ class Loss(_message.Message):
     later_commands: _containers.RepeatedCompositeFieldContainer[SignedCommand]
     at_unix_ns: int
     from_backup: bool
-    def __init__(self, size: _Optional[int] = ..., root: _Optional[bytes] = ..., map_root: _Optional[bytes] = ..., known_checkpoint: _Optional[bytes] = ..., set_aside: _Optional[int] = ..., lost_nodes: _Optional[_Iterable[int]] = ..., nodes: _Optional[_Iterable[_Union[NodeKey, _Mapping]]] = ..., later_commands: _Optional[_Iterable[_Union[SignedCommand, _Mapping]]] = ..., at_unix_ns: _Optional[int] = ..., from_backup: bool = ...) -> None: ...
+    def __init__(self, size: _Optional[int] = ..., root: _Optional[bytes] = ..., map_root: _Optional[bytes] = ..., known_checkpoint: _Optional[bytes] = ..., set_aside: _Optional[int] = ..., lost_nodes: _Optional[_Iterable[int]] = ..., nodes: _Optional[_Iterable[_Union[NodeKey, _Mapping]]] = ..., later_commands: _Optional[_Iterable[_Union[SignedCommand, _Mapping]]] = ..., at_unix_ns: _Optional[int] = ..., from_backup: _Optional[bool] = ...) -> None: ...
 
 class RecordedLossReport(_message.Message):
     __slots__ = ("log", "tenant_id", "collector_id", "index")
@@ -579,7 +580,7 @@ class Relations(_message.Message):
     lifts_hold: bool
     handed_off_by: str
     call_position: int
-    def __init__(self, new_identity: bool = ..., spawned_by: _Optional[str] = ..., call_index: _Optional[int] = ..., result: _Optional[_Union[CallResult, str]] = ..., approval_index: _Optional[int] = ..., by_scope: bool = ..., exceeded: _Optional[_Union[ExceededLimit, str]] = ..., exceeded_purpose_id: _Optional[str] = ..., writer_index: _Optional[int] = ..., writer_session_id: _Optional[str] = ..., lifts_hold: bool = ..., handed_off_by: _Optional[str] = ..., call_position: _Optional[int] = ...) -> None: ...
+    def __init__(self, new_identity: _Optional[bool] = ..., spawned_by: _Optional[str] = ..., call_index: _Optional[int] = ..., result: _Optional[_Union[CallResult, str]] = ..., approval_index: _Optional[int] = ..., by_scope: _Optional[bool] = ..., exceeded: _Optional[_Union[ExceededLimit, str]] = ..., exceeded_purpose_id: _Optional[str] = ..., writer_index: _Optional[int] = ..., writer_session_id: _Optional[str] = ..., lifts_hold: _Optional[bool] = ..., handed_off_by: _Optional[str] = ..., call_position: _Optional[int] = ...) -> None: ...
 
 class TokenGrant(_message.Message):
     __slots__ = ("refusal", "token_id", "index", "issued_unix_ns", "expires_unix_ns", "purpose_id")
@@ -913,7 +914,7 @@ class RegisterCollector(_message.Message):
     sessions_per_hour: int
     payload_bytes_per_hour: int
     no_history: bool
-    def __init__(self, collector_id: _Optional[str] = ..., public_key: _Optional[bytes] = ..., spiffe_id: _Optional[str] = ..., tenant_id: _Optional[str] = ..., agents: _Optional[_Iterable[str]] = ..., vantages: _Optional[_Iterable[_Union[_event_pb2.Vantage, str]]] = ..., events_per_hour: _Optional[int] = ..., sessions_per_hour: _Optional[int] = ..., payload_bytes_per_hour: _Optional[int] = ..., no_history: bool = ...) -> None: ...
+    def __init__(self, collector_id: _Optional[str] = ..., public_key: _Optional[bytes] = ..., spiffe_id: _Optional[str] = ..., tenant_id: _Optional[str] = ..., agents: _Optional[_Iterable[str]] = ..., vantages: _Optional[_Iterable[_Union[_event_pb2.Vantage, str]]] = ..., events_per_hour: _Optional[int] = ..., sessions_per_hour: _Optional[int] = ..., payload_bytes_per_hour: _Optional[int] = ..., no_history: _Optional[bool] = ...) -> None: ...
 
 class SetPrivacyCheck(_message.Message):
     __slots__ = ("tenant_id", "collector_id", "enabled", "reason")
@@ -925,7 +926,7 @@ class SetPrivacyCheck(_message.Message):
     collector_id: str
     enabled: bool
     reason: str
-    def __init__(self, tenant_id: _Optional[str] = ..., collector_id: _Optional[str] = ..., enabled: bool = ..., reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., collector_id: _Optional[str] = ..., enabled: _Optional[bool] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class SetMapExemption(_message.Message):
     __slots__ = ("tenant_id", "collector_id", "exempt", "reason")
@@ -937,7 +938,7 @@ class SetMapExemption(_message.Message):
     collector_id: str
     exempt: bool
     reason: str
-    def __init__(self, tenant_id: _Optional[str] = ..., collector_id: _Optional[str] = ..., exempt: bool = ..., reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., collector_id: _Optional[str] = ..., exempt: _Optional[bool] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class ChangePseudonymKeys(_message.Message):
     __slots__ = ("tenant_id", "add", "retire", "reason")
@@ -1069,7 +1070,7 @@ class SealSession(_message.Message):
     session_id: str
     reason: str
     force: bool
-    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., reason: _Optional[str] = ..., force: bool = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., reason: _Optional[str] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class ActivateRules(_message.Message):
     __slots__ = ("rules", "engine", "simulation_digest", "denies_everything", "reason", "bundle")
@@ -1085,7 +1086,7 @@ class ActivateRules(_message.Message):
     denies_everything: bool
     reason: str
     bundle: RuleBundle
-    def __init__(self, rules: _Optional[str] = ..., engine: _Optional[str] = ..., simulation_digest: _Optional[bytes] = ..., denies_everything: bool = ..., reason: _Optional[str] = ..., bundle: _Optional[_Union[RuleBundle, _Mapping]] = ...) -> None: ...
+    def __init__(self, rules: _Optional[str] = ..., engine: _Optional[str] = ..., simulation_digest: _Optional[bytes] = ..., denies_everything: _Optional[bool] = ..., reason: _Optional[str] = ..., bundle: _Optional[_Union[RuleBundle, _Mapping]] = ...) -> None: ...
 
 class ActivateExceptions(_message.Message):
     __slots__ = ("tenant_id", "exceptions", "simulation_digest", "reason", "bundle")
@@ -1175,7 +1176,7 @@ class ResolveApproval(_message.Message):
     scope_until_unix_ns: int
     approvers: _containers.RepeatedCompositeFieldContainer[_approver_pb2.Approver]
     partial: bool
-    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., intent_index: _Optional[int] = ..., action_digest: _Optional[bytes] = ..., verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., expires_unix_ns: _Optional[int] = ..., reason: _Optional[str] = ..., confirmation: bool = ..., scope_until_unix_ns: _Optional[int] = ..., approvers: _Optional[_Iterable[_Union[_approver_pb2.Approver, _Mapping]]] = ..., partial: bool = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., intent_index: _Optional[int] = ..., action_digest: _Optional[bytes] = ..., verdict: _Optional[_Union[_event_pb2.Verdict, str]] = ..., expires_unix_ns: _Optional[int] = ..., reason: _Optional[str] = ..., confirmation: _Optional[bool] = ..., scope_until_unix_ns: _Optional[int] = ..., approvers: _Optional[_Iterable[_Union[_approver_pb2.Approver, _Mapping]]] = ..., partial: _Optional[bool] = ...) -> None: ...
 
 class WithdrawApproval(_message.Message):
     __slots__ = ("tenant_id", "session_id", "intent_index", "action_digest", "reason")
@@ -1205,7 +1206,7 @@ class PinTool(_message.Message):
     definition_sha256: bytes
     beside_others: bool
     reason: str
-    def __init__(self, tenant_id: _Optional[str] = ..., server_id: _Optional[str] = ..., tool_name: _Optional[str] = ..., definition_sha256: _Optional[bytes] = ..., beside_others: bool = ..., reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., server_id: _Optional[str] = ..., tool_name: _Optional[str] = ..., definition_sha256: _Optional[bytes] = ..., beside_others: _Optional[bool] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class RegisterServer(_message.Message):
     __slots__ = ("tenant_id", "server_id", "name", "business_owner", "technical_owner", "approved")
@@ -1221,7 +1222,7 @@ class RegisterServer(_message.Message):
     business_owner: str
     technical_owner: str
     approved: bool
-    def __init__(self, tenant_id: _Optional[str] = ..., server_id: _Optional[str] = ..., name: _Optional[str] = ..., business_owner: _Optional[str] = ..., technical_owner: _Optional[str] = ..., approved: bool = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., server_id: _Optional[str] = ..., name: _Optional[str] = ..., business_owner: _Optional[str] = ..., technical_owner: _Optional[str] = ..., approved: _Optional[bool] = ...) -> None: ...
 
 class ChangeAgentState(_message.Message):
     __slots__ = ("tenant_id", "agent_id", "state", "reason")
@@ -1351,7 +1352,7 @@ class SessionEvidence(_message.Message):
     unsigned: bool
     earlier: _containers.RepeatedCompositeFieldContainer[SessionEvidence]
     loss_reports: _containers.RepeatedCompositeFieldContainer[RecordedLossReport]
-    def __init__(self, format: _Optional[str] = ..., origin: _Optional[str] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., checkpoint: _Optional[bytes] = ..., members: _Optional[_Iterable[_Union[SessionMember, _Mapping]]] = ..., statements: _Optional[_Iterable[_Union[BatchStatement, _Mapping]]] = ..., last: _Optional[_Union[ProvenEntry, _Mapping]] = ..., registrations: _Optional[_Iterable[_Union[ProvenEntry, _Mapping]]] = ..., unsigned: bool = ..., earlier: _Optional[_Iterable[_Union[SessionEvidence, _Mapping]]] = ..., loss_reports: _Optional[_Iterable[_Union[RecordedLossReport, _Mapping]]] = ...) -> None: ...
+    def __init__(self, format: _Optional[str] = ..., origin: _Optional[str] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., checkpoint: _Optional[bytes] = ..., members: _Optional[_Iterable[_Union[SessionMember, _Mapping]]] = ..., statements: _Optional[_Iterable[_Union[BatchStatement, _Mapping]]] = ..., last: _Optional[_Union[ProvenEntry, _Mapping]] = ..., registrations: _Optional[_Iterable[_Union[ProvenEntry, _Mapping]]] = ..., unsigned: _Optional[bool] = ..., earlier: _Optional[_Iterable[_Union[SessionEvidence, _Mapping]]] = ..., loss_reports: _Optional[_Iterable[_Union[RecordedLossReport, _Mapping]]] = ...) -> None: ...
 
 class SessionMember(_message.Message):
     __slots__ = ("entry", "statement", "batch_path")

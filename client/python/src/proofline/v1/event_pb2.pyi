@@ -2,7 +2,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -416,7 +417,7 @@ class Event(_message.Message):
     heartbeat: Heartbeat
     annotation: Annotation
     loss_report: LossReport
-    def __init__(self, event_id: _Optional[bytes] = ..., tenant_id: _Optional[str] = ..., observed_unix_ns: _Optional[int] = ..., vantage: _Optional[_Union[Vantage, str]] = ..., session: _Optional[_Union[SessionRef, _Mapping]] = ..., attribution: _Optional[_Union[Attribution, _Mapping]] = ..., correlation: _Optional[_Union[Correlation, _Mapping]] = ..., payloads: _Optional[_Iterable[_Union[Commitment, _Mapping]]] = ..., history: bool = ..., provenance: _Optional[_Union[Provenance, _Mapping]] = ..., deduplicate: bool = ..., can_confirm: bool = ..., self_test: bool = ..., collector_memory: _Optional[_Union[CollectorMemory, _Mapping]] = ..., token_request: _Optional[_Union[TokenRequest, _Mapping]] = ..., request: _Optional[_Union[CallerRequest, _Mapping]] = ..., unasked: bool = ..., filtered: _Optional[_Union[FilterMark, _Mapping]] = ..., tool_maps_digest: _Optional[bytes] = ..., run_started: _Optional[_Union[RunStarted, _Mapping]] = ..., run_ended: _Optional[_Union[RunEnded, _Mapping]] = ..., intent_declared: _Optional[_Union[IntentDeclared, _Mapping]] = ..., model_call: _Optional[_Union[ModelCall, _Mapping]] = ..., action_intent: _Optional[_Union[ActionIntent, _Mapping]] = ..., action_outcome: _Optional[_Union[ActionOutcome, _Mapping]] = ..., data_access: _Optional[_Union[DataAccess, _Mapping]] = ..., mcp_connected: _Optional[_Union[McpConnected, _Mapping]] = ..., sub_agent_spawned: _Optional[_Union[SubAgentSpawned, _Mapping]] = ..., handed_off: _Optional[_Union[HandedOff, _Mapping]] = ..., credential_issued: _Optional[_Union[CredentialIssued, _Mapping]] = ..., credential_used: _Optional[_Union[CredentialUsed, _Mapping]] = ..., credential_revoked: _Optional[_Union[CredentialRevoked, _Mapping]] = ..., policy_decision: _Optional[_Union[PolicyDecision, _Mapping]] = ..., approval_requested: _Optional[_Union[ApprovalRequested, _Mapping]] = ..., approval_resolved: _Optional[_Union[ApprovalResolved, _Mapping]] = ..., step_up_cleared: _Optional[_Union[StepUpCleared, _Mapping]] = ..., memory_access: _Optional[_Union[MemoryAccess, _Mapping]] = ..., tool_defined: _Optional[_Union[ToolDefined, _Mapping]] = ..., agent_seen: _Optional[_Union[AgentSeen, _Mapping]] = ..., identity_linked: _Optional[_Union[IdentityLinked, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., annotation: _Optional[_Union[Annotation, _Mapping]] = ..., loss_report: _Optional[_Union[LossReport, _Mapping]] = ...) -> None: ...
+    def __init__(self, event_id: _Optional[bytes] = ..., tenant_id: _Optional[str] = ..., observed_unix_ns: _Optional[int] = ..., vantage: _Optional[_Union[Vantage, str]] = ..., session: _Optional[_Union[SessionRef, _Mapping]] = ..., attribution: _Optional[_Union[Attribution, _Mapping]] = ..., correlation: _Optional[_Union[Correlation, _Mapping]] = ..., payloads: _Optional[_Iterable[_Union[Commitment, _Mapping]]] = ..., history: _Optional[bool] = ..., provenance: _Optional[_Union[Provenance, _Mapping]] = ..., deduplicate: _Optional[bool] = ..., can_confirm: _Optional[bool] = ..., self_test: _Optional[bool] = ..., collector_memory: _Optional[_Union[CollectorMemory, _Mapping]] = ..., token_request: _Optional[_Union[TokenRequest, _Mapping]] = ..., request: _Optional[_Union[CallerRequest, _Mapping]] = ..., unasked: _Optional[bool] = ..., filtered: _Optional[_Union[FilterMark, _Mapping]] = ..., tool_maps_digest: _Optional[bytes] = ..., run_started: _Optional[_Union[RunStarted, _Mapping]] = ..., run_ended: _Optional[_Union[RunEnded, _Mapping]] = ..., intent_declared: _Optional[_Union[IntentDeclared, _Mapping]] = ..., model_call: _Optional[_Union[ModelCall, _Mapping]] = ..., action_intent: _Optional[_Union[ActionIntent, _Mapping]] = ..., action_outcome: _Optional[_Union[ActionOutcome, _Mapping]] = ..., data_access: _Optional[_Union[DataAccess, _Mapping]] = ..., mcp_connected: _Optional[_Union[McpConnected, _Mapping]] = ..., sub_agent_spawned: _Optional[_Union[SubAgentSpawned, _Mapping]] = ..., handed_off: _Optional[_Union[HandedOff, _Mapping]] = ..., credential_issued: _Optional[_Union[CredentialIssued, _Mapping]] = ..., credential_used: _Optional[_Union[CredentialUsed, _Mapping]] = ..., credential_revoked: _Optional[_Union[CredentialRevoked, _Mapping]] = ..., policy_decision: _Optional[_Union[PolicyDecision, _Mapping]] = ..., approval_requested: _Optional[_Union[ApprovalRequested, _Mapping]] = ..., approval_resolved: _Optional[_Union[ApprovalResolved, _Mapping]] = ..., step_up_cleared: _Optional[_Union[StepUpCleared, _Mapping]] = ..., memory_access: _Optional[_Union[MemoryAccess, _Mapping]] = ..., tool_defined: _Optional[_Union[ToolDefined, _Mapping]] = ..., agent_seen: _Optional[_Union[AgentSeen, _Mapping]] = ..., identity_linked: _Optional[_Union[IdentityLinked, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., annotation: _Optional[_Union[Annotation, _Mapping]] = ..., loss_report: _Optional[_Union[LossReport, _Mapping]] = ...) -> None: ...
 
 class FilterMark(_message.Message):
     __slots__ = ("pseudonym_key",)
@@ -442,7 +443,7 @@ class CollectorMemory(_message.Message):
     local_only: bool
     claims_local_past: bool
     project_path: bytes
-    def __init__(self, id: _Optional[bytes] = ..., claims_whole: bool = ..., unseen_text: bool = ..., project: _Optional[bytes] = ..., keys: _Optional[bytes] = ..., local_only: bool = ..., claims_local_past: bool = ..., project_path: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, id: _Optional[bytes] = ..., claims_whole: _Optional[bool] = ..., unseen_text: _Optional[bool] = ..., project: _Optional[bytes] = ..., keys: _Optional[bytes] = ..., local_only: _Optional[bool] = ..., claims_local_past: _Optional[bool] = ..., project_path: _Optional[bytes] = ...) -> None: ...
 
 class TokenRequest(_message.Message):
     __slots__ = ("audience", "scopes", "lifetime_s", "key_id", "tool_maps_digest")
@@ -496,7 +497,7 @@ class Attribution(_message.Message):
     purpose_id: str
     unattributed: UnattributedReason
     initiator_verified: bool
-    def __init__(self, initiator: _Optional[_Union[Principal, _Mapping]] = ..., agent: _Optional[_Union[Agent, _Mapping]] = ..., delegation: _Optional[_Iterable[_Union[DelegationHop, _Mapping]]] = ..., credential: _Optional[_Union[Credential, _Mapping]] = ..., purpose_id: _Optional[str] = ..., unattributed: _Optional[_Union[UnattributedReason, str]] = ..., initiator_verified: bool = ...) -> None: ...
+    def __init__(self, initiator: _Optional[_Union[Principal, _Mapping]] = ..., agent: _Optional[_Union[Agent, _Mapping]] = ..., delegation: _Optional[_Iterable[_Union[DelegationHop, _Mapping]]] = ..., credential: _Optional[_Union[Credential, _Mapping]] = ..., purpose_id: _Optional[str] = ..., unattributed: _Optional[_Union[UnattributedReason, str]] = ..., initiator_verified: _Optional[bool] = ...) -> None: ...
 
 class Principal(_message.Message):
     __slots__ = ("kind", "issuer", "subject", "display_ref")
@@ -713,7 +714,7 @@ class Outline(_message.Message):
     effect: CallEffect
     cut: bool
     unparsed: bool
-    def __init__(self, steps: _Optional[_Iterable[_Union[OutlineStep, _Mapping]]] = ..., effect: _Optional[_Union[CallEffect, str]] = ..., cut: bool = ..., unparsed: bool = ...) -> None: ...
+    def __init__(self, steps: _Optional[_Iterable[_Union[OutlineStep, _Mapping]]] = ..., effect: _Optional[_Union[CallEffect, str]] = ..., cut: _Optional[bool] = ..., unparsed: _Optional[bool] = ...) -> None: ...
 
 class OutlineStep(_message.Message):
     __slots__ = ("program", "words", "targets", "effect")
@@ -735,7 +736,7 @@ class Provenance(_message.Message):
     targets: _containers.RepeatedCompositeFieldContainer[TargetOrigin]
     read_free_text: bool
     unsourced_local: bool
-    def __init__(self, targets: _Optional[_Iterable[_Union[TargetOrigin, _Mapping]]] = ..., read_free_text: bool = ..., unsourced_local: bool = ...) -> None: ...
+    def __init__(self, targets: _Optional[_Iterable[_Union[TargetOrigin, _Mapping]]] = ..., read_free_text: _Optional[bool] = ..., unsourced_local: _Optional[bool] = ...) -> None: ...
 
 class TargetOrigin(_message.Message):
     __slots__ = ("argument", "origin", "source_event_id")
@@ -819,7 +820,7 @@ class ToolHints(_message.Message):
     destructive: bool
     idempotent: bool
     open_world: bool
-    def __init__(self, read_only: bool = ..., destructive: bool = ..., idempotent: bool = ..., open_world: bool = ...) -> None: ...
+    def __init__(self, read_only: _Optional[bool] = ..., destructive: _Optional[bool] = ..., idempotent: _Optional[bool] = ..., open_world: _Optional[bool] = ...) -> None: ...
 
 class Resource(_message.Message):
     __slots__ = ("uri", "system", "kind", "environment", "classification", "tags", "region")

@@ -2,7 +2,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -67,7 +68,7 @@ class FilterResponse(_message.Message):
     items: _containers.RepeatedCompositeFieldContainer[FilterItem]
     same: bool
     apply_version: int
-    def __init__(self, calls: _Optional[_Iterable[_Union[LedgerCall, _Mapping]]] = ..., error: _Optional[str] = ..., invalid_item: _Optional[int] = ..., items: _Optional[_Iterable[_Union[FilterItem, _Mapping]]] = ..., same: bool = ..., apply_version: _Optional[int] = ...) -> None: ...
+    def __init__(self, calls: _Optional[_Iterable[_Union[LedgerCall, _Mapping]]] = ..., error: _Optional[str] = ..., invalid_item: _Optional[int] = ..., items: _Optional[_Iterable[_Union[FilterItem, _Mapping]]] = ..., same: _Optional[bool] = ..., apply_version: _Optional[int] = ...) -> None: ...
 
 class LedgerCall(_message.Message):
     __slots__ = ("method", "request", "entry_index", "entry", "may_fail", "empty_on", "response")
@@ -85,4 +86,4 @@ class LedgerCall(_message.Message):
     may_fail: bool
     empty_on: _containers.RepeatedScalarFieldContainer[str]
     response: bytes
-    def __init__(self, method: _Optional[str] = ..., request: _Optional[bytes] = ..., entry_index: _Optional[int] = ..., entry: _Optional[bytes] = ..., may_fail: bool = ..., empty_on: _Optional[_Iterable[str]] = ..., response: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, method: _Optional[str] = ..., request: _Optional[bytes] = ..., entry_index: _Optional[int] = ..., entry: _Optional[bytes] = ..., may_fail: _Optional[bool] = ..., empty_on: _Optional[_Iterable[str]] = ..., response: _Optional[bytes] = ...) -> None: ...

@@ -5,7 +5,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -114,7 +115,7 @@ class Outlet(_message.Message):
     approvals: bool
     findings_from: _severity_pb2.Severity
     console_url: str
-    def __init__(self, outlet_id: _Optional[str] = ..., tenant_id: _Optional[str] = ..., shared_signals: _Optional[_Union[SharedSignals, _Mapping]] = ..., webhook: _Optional[_Union[Webhook, _Mapping]] = ..., escalate_to: _Optional[str] = ..., escalate_after_s: _Optional[int] = ..., escalations_only: bool = ..., approvals: bool = ..., findings_from: _Optional[_Union[_severity_pb2.Severity, str]] = ..., console_url: _Optional[str] = ...) -> None: ...
+    def __init__(self, outlet_id: _Optional[str] = ..., tenant_id: _Optional[str] = ..., shared_signals: _Optional[_Union[SharedSignals, _Mapping]] = ..., webhook: _Optional[_Union[Webhook, _Mapping]] = ..., escalate_to: _Optional[str] = ..., escalate_after_s: _Optional[int] = ..., escalations_only: _Optional[bool] = ..., approvals: _Optional[bool] = ..., findings_from: _Optional[_Union[_severity_pb2.Severity, str]] = ..., console_url: _Optional[str] = ...) -> None: ...
 
 class SharedSignals(_message.Message):
     __slots__ = ("issuer", "audience", "endpoint", "algorithm", "key_id", "subject_form", "authorization")

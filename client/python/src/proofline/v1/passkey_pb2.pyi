@@ -1,7 +1,8 @@
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -35,7 +36,7 @@ class PasskeyTenant(_message.Message):
     subject: str
     confirms_only: bool
     groups: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, tenant_id: _Optional[str] = ..., subject: _Optional[str] = ..., confirms_only: bool = ..., groups: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., subject: _Optional[str] = ..., confirms_only: _Optional[bool] = ..., groups: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RevokePasskey(_message.Message):
     __slots__ = ("operator_id", "credential_id", "reason")

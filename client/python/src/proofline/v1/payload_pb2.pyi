@@ -1,7 +1,8 @@
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -17,7 +18,7 @@ class EraseSubject(_message.Message):
     subject: str
     ground: str
     standing: bool
-    def __init__(self, tenant_id: _Optional[str] = ..., issuer: _Optional[str] = ..., subject: _Optional[str] = ..., ground: _Optional[str] = ..., standing: bool = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., issuer: _Optional[str] = ..., subject: _Optional[str] = ..., ground: _Optional[str] = ..., standing: _Optional[bool] = ...) -> None: ...
 
 class ErasePayloads(_message.Message):
     __slots__ = ("tenant_id", "session_ids", "entry_index", "digests", "ground", "standing", "quotes")
@@ -35,7 +36,7 @@ class ErasePayloads(_message.Message):
     ground: str
     standing: bool
     quotes: _containers.RepeatedCompositeFieldContainer[QuotingPayload]
-    def __init__(self, tenant_id: _Optional[str] = ..., session_ids: _Optional[_Iterable[str]] = ..., entry_index: _Optional[int] = ..., digests: _Optional[_Iterable[bytes]] = ..., ground: _Optional[str] = ..., standing: bool = ..., quotes: _Optional[_Iterable[_Union[QuotingPayload, _Mapping]]] = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., session_ids: _Optional[_Iterable[str]] = ..., entry_index: _Optional[int] = ..., digests: _Optional[_Iterable[bytes]] = ..., ground: _Optional[str] = ..., standing: _Optional[bool] = ..., quotes: _Optional[_Iterable[_Union[QuotingPayload, _Mapping]]] = ...) -> None: ...
 
 class QuotingPayload(_message.Message):
     __slots__ = ("session_id", "digest")

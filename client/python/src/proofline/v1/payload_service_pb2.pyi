@@ -5,7 +5,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -88,7 +89,7 @@ class ReadPayloadsRequest(_message.Message):
     payloads: _containers.RepeatedCompositeFieldContainer[PayloadRef]
     purpose: str
     status_only: bool
-    def __init__(self, tenant_id: _Optional[str] = ..., payloads: _Optional[_Iterable[_Union[PayloadRef, _Mapping]]] = ..., purpose: _Optional[str] = ..., status_only: bool = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., payloads: _Optional[_Iterable[_Union[PayloadRef, _Mapping]]] = ..., purpose: _Optional[str] = ..., status_only: _Optional[bool] = ...) -> None: ...
 
 class PayloadRef(_message.Message):
     __slots__ = ("index", "digest")
@@ -114,7 +115,7 @@ class PayloadResult(_message.Message):
     salt: bytes
     content: bytes
     missing_here: bool
-    def __init__(self, status: _Optional[_Union[PayloadStatus, _Mapping]] = ..., salt: _Optional[bytes] = ..., content: _Optional[bytes] = ..., missing_here: bool = ...) -> None: ...
+    def __init__(self, status: _Optional[_Union[PayloadStatus, _Mapping]] = ..., salt: _Optional[bytes] = ..., content: _Optional[bytes] = ..., missing_here: _Optional[bool] = ...) -> None: ...
 
 class SearchPayloadsRequest(_message.Message):
     __slots__ = ("scope", "text", "case_sensitive", "limit", "purpose")
@@ -128,7 +129,7 @@ class SearchPayloadsRequest(_message.Message):
     case_sensitive: bool
     limit: int
     purpose: str
-    def __init__(self, scope: _Optional[_Union[_payload_pb2.SearchScope, _Mapping]] = ..., text: _Optional[str] = ..., case_sensitive: bool = ..., limit: _Optional[int] = ..., purpose: _Optional[str] = ...) -> None: ...
+    def __init__(self, scope: _Optional[_Union[_payload_pb2.SearchScope, _Mapping]] = ..., text: _Optional[str] = ..., case_sensitive: _Optional[bool] = ..., limit: _Optional[int] = ..., purpose: _Optional[str] = ...) -> None: ...
 
 class SearchPayloadsResponse(_message.Message):
     __slots__ = ("matches", "counts", "first_index", "end_index", "reached_index", "end", "ended_logs_skipped")
@@ -146,7 +147,7 @@ class SearchPayloadsResponse(_message.Message):
     reached_index: int
     end: SearchEnd
     ended_logs_skipped: bool
-    def __init__(self, matches: _Optional[_Iterable[_Union[SearchMatch, _Mapping]]] = ..., counts: _Optional[_Union[SearchCounts, _Mapping]] = ..., first_index: _Optional[int] = ..., end_index: _Optional[int] = ..., reached_index: _Optional[int] = ..., end: _Optional[_Union[SearchEnd, str]] = ..., ended_logs_skipped: bool = ...) -> None: ...
+    def __init__(self, matches: _Optional[_Iterable[_Union[SearchMatch, _Mapping]]] = ..., counts: _Optional[_Union[SearchCounts, _Mapping]] = ..., first_index: _Optional[int] = ..., end_index: _Optional[int] = ..., reached_index: _Optional[int] = ..., end: _Optional[_Union[SearchEnd, str]] = ..., ended_logs_skipped: _Optional[bool] = ...) -> None: ...
 
 class SearchMatch(_message.Message):
     __slots__ = ("index", "committed_unix_ns", "session_id", "agent_id", "tool", "verdict", "name", "excerpt")
@@ -220,7 +221,7 @@ class GetErasureRequest(_message.Message):
     session_id: str
     entry_index: int
     with_command: bool
-    def __init__(self, tenant_id: _Optional[str] = ..., issuer: _Optional[str] = ..., subject: _Optional[str] = ..., session_id: _Optional[str] = ..., entry_index: _Optional[int] = ..., with_command: bool = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., issuer: _Optional[str] = ..., subject: _Optional[str] = ..., session_id: _Optional[str] = ..., entry_index: _Optional[int] = ..., with_command: _Optional[bool] = ...) -> None: ...
 
 class GetErasureResponse(_message.Message):
     __slots__ = ("erased_by", "erased_unix_ns", "nodes", "command")
@@ -250,7 +251,7 @@ class NodeErasure(_message.Message):
     destroyed_unix_ns: int
     keys: int
     rewritten: bool
-    def __init__(self, node_id: _Optional[int] = ..., name: _Optional[str] = ..., error: _Optional[str] = ..., destroyed_by: _Optional[int] = ..., destroyed_unix_ns: _Optional[int] = ..., keys: _Optional[int] = ..., rewritten: bool = ...) -> None: ...
+    def __init__(self, node_id: _Optional[int] = ..., name: _Optional[str] = ..., error: _Optional[str] = ..., destroyed_by: _Optional[int] = ..., destroyed_unix_ns: _Optional[int] = ..., keys: _Optional[int] = ..., rewritten: _Optional[bool] = ...) -> None: ...
 
 class GetRetentionRequest(_message.Message):
     __slots__ = ("tenant_id",)

@@ -5,7 +5,7 @@ import warnings
 
 from proofline.v1 import payload_service_pb2 as proofline_dot_v1_dot_payload__service__pb2
 
-GRPC_GENERATED_VERSION = '1.71.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in proofline/v1/payload_service_pb2_grpc.py depends on'
+        + ' but the generated code in proofline/v1/payload_service_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class PayloadsStub(object):
+class PayloadsStub:
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -76,7 +76,7 @@ class PayloadsStub(object):
                 _registered_method=True)
 
 
-class PayloadsServicer(object):
+class PayloadsServicer:
     """Missing associated documentation comment in .proto file."""
 
     def PutPayload(self, request, context):
@@ -187,7 +187,7 @@ def add_PayloadsServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Payloads(object):
+class Payloads:
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -5,7 +5,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -68,7 +69,7 @@ class TenantQuery(_message.Message):
     to_index: int
     kinds: _containers.RepeatedScalarFieldContainer[EntryKind]
     activity: bool
-    def __init__(self, tenant_id: _Optional[str] = ..., from_unix_ns: _Optional[int] = ..., to_unix_ns: _Optional[int] = ..., from_index: _Optional[int] = ..., to_index: _Optional[int] = ..., kinds: _Optional[_Iterable[_Union[EntryKind, str]]] = ..., activity: bool = ...) -> None: ...
+    def __init__(self, tenant_id: _Optional[str] = ..., from_unix_ns: _Optional[int] = ..., to_unix_ns: _Optional[int] = ..., from_index: _Optional[int] = ..., to_index: _Optional[int] = ..., kinds: _Optional[_Iterable[_Union[EntryKind, str]]] = ..., activity: _Optional[bool] = ...) -> None: ...
 
 class ReadTenantRecordRequest(_message.Message):
     __slots__ = ("query", "purpose", "count_only", "sample_before_index", "sample_offsets", "context", "inherited_purposes", "earlier_refusals")
@@ -88,7 +89,7 @@ class ReadTenantRecordRequest(_message.Message):
     context: bool
     inherited_purposes: _containers.RepeatedCompositeFieldContainer[_entry_pb2.DeclarePurpose]
     earlier_refusals: bool
-    def __init__(self, query: _Optional[_Union[TenantQuery, _Mapping]] = ..., purpose: _Optional[str] = ..., count_only: bool = ..., sample_before_index: _Optional[int] = ..., sample_offsets: _Optional[_Iterable[int]] = ..., context: bool = ..., inherited_purposes: _Optional[_Iterable[_Union[_entry_pb2.DeclarePurpose, _Mapping]]] = ..., earlier_refusals: bool = ...) -> None: ...
+    def __init__(self, query: _Optional[_Union[TenantQuery, _Mapping]] = ..., purpose: _Optional[str] = ..., count_only: _Optional[bool] = ..., sample_before_index: _Optional[int] = ..., sample_offsets: _Optional[_Iterable[int]] = ..., context: _Optional[bool] = ..., inherited_purposes: _Optional[_Iterable[_Union[_entry_pb2.DeclarePurpose, _Mapping]]] = ..., earlier_refusals: _Optional[bool] = ...) -> None: ...
 
 class TenantRecordPage(_message.Message):
     __slots__ = ("proof", "unproven_activity", "population")
@@ -120,7 +121,7 @@ class Population(_message.Message):
     actions: int
     size: int
     period_ended: bool
-    def __init__(self, actions: _Optional[int] = ..., size: _Optional[int] = ..., period_ended: bool = ...) -> None: ...
+    def __init__(self, actions: _Optional[int] = ..., size: _Optional[int] = ..., period_ended: _Optional[bool] = ...) -> None: ...
 
 class AuditScope(_message.Message):
     __slots__ = ("query", "controls", "pack", "sample", "layout", "loss_reports")
@@ -136,7 +137,7 @@ class AuditScope(_message.Message):
     sample: AuditSample
     layout: int
     loss_reports: _containers.RepeatedCompositeFieldContainer[_entry_pb2.RecordedLossReport]
-    def __init__(self, query: _Optional[_Union[TenantQuery, _Mapping]] = ..., controls: _Optional[_Iterable[str]] = ..., pack: bool = ..., sample: _Optional[_Union[AuditSample, _Mapping]] = ..., layout: _Optional[int] = ..., loss_reports: _Optional[_Iterable[_Union[_entry_pb2.RecordedLossReport, _Mapping]]] = ...) -> None: ...
+    def __init__(self, query: _Optional[_Union[TenantQuery, _Mapping]] = ..., controls: _Optional[_Iterable[str]] = ..., pack: _Optional[bool] = ..., sample: _Optional[_Union[AuditSample, _Mapping]] = ..., layout: _Optional[int] = ..., loss_reports: _Optional[_Iterable[_Union[_entry_pb2.RecordedLossReport, _Mapping]]] = ...) -> None: ...
 
 class AuditSample(_message.Message):
     __slots__ = ("size", "seed", "before_index")
