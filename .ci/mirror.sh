@@ -30,7 +30,7 @@ git -C "$copy" clean --quiet -ffdx
 # Another checkout may have built other content into the same target directory, which would look newer than the copy. Cargo must forget
 # each of our crates that was compiled since the last run.
 fingerprints() {
-  find "$CARGO_TARGET_DIR" -maxdepth 5 \( -name incremental -o -name deps \) -prune -o -type f -path '*/.fingerprint/proofline*' \
+  find "$CARGO_TARGET_DIR" -maxdepth 7 \( -name incremental -o -name out \) -prune -o -type f -path '*/build/proofline*/fingerprint/*' \
     -printf '%h\t%f %T@\n' | sort
 }
 ours="$copy/.git/fingerprints"

@@ -2,7 +2,7 @@
 # Cargo starts each test program through this, which has it print the duration of each test. That option is unstable, so it is unlocked
 # for the running program, and never for the compiler.
 set -euo pipefail
-[[ "$1" == */deps/* ]] || exec "$@" # an example in a doc comment
+[[ "$1" == */build/*/out/* ]] || exec "$@" # an example in a doc comment
 
 program="$(basename "${1%-*}")"
 

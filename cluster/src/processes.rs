@@ -29,6 +29,9 @@ pub struct Binaries {
     directory: PathBuf,
 }
 
+/// Cargo puts a test into `build/PACKAGE/HASH/out`, below the directory of the programs.
+const TEST_DEPTH: usize = 5;
+
 impl Binaries {
     /// Finds the programs next to the running one: a test or a tool of the same build.
     ///
@@ -39,7 +42,7 @@ impl Binaries {
         let found = current
             .ancestors()
             .skip(1)
-            .take(3)
+            .take(TEST_DEPTH)
             .find(|directory| directory.join("proofline-node").is_file());
         let directory = found.with_context(|| {
             format!(

@@ -156,13 +156,9 @@ impl Machines {
 
     /// Starts a command that writes into the file `log`.
     fn spawn(&self, who: &str, typed: &str, log: &str) -> Child {
-        let programs = std::env::current_exe()
-            .unwrap()
+        let programs = Path::new(env!("CARGO_BIN_EXE_proofline-jepsen"))
             .parent()
-            .unwrap()
-            .parent()
-            .unwrap()
-            .to_owned();
+            .unwrap();
         // There is no user at the terminal: flags answer its prompts.
         let prompts = [
             "access admit",
