@@ -69,7 +69,7 @@ async fn split() -> Option<SplitViews> {
     );
     let works_on = async {
         // The workload continues, so that both histories are published.
-        for run in 1.. {
+        for run in 1..=u32::MAX {
             world.suspend(EVIL, &format!("run-{run}"));
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
