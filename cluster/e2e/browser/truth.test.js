@@ -7,10 +7,7 @@ import { readFileSync } from "node:fs";
 import { after, before, test } from "node:test";
 import { context, trace } from "@opentelemetry/api";
 import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-http";
-import {
-  BasicTracerProvider,
-  SimpleSpanProcessor,
-} from "@opentelemetry/sdk-trace-base";
+import { TracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace";
 import { download, inspect, panel, shows } from "./browser.js";
 import { PASSPHRASE, World, agent } from "./world.js";
 
@@ -347,8 +344,8 @@ test("overlapping spans are in the order of their beginnings, and a guarded call
   const exporter = new OTLPTraceExporter({
     url: `${relay}/otlp/${token}/v1/traces`,
   });
-  const provider = new BasicTracerProvider({
-    spanProcessors: [new SimpleSpanProcessor(exporter)],
+  const provider = new TracerProvider({
+    spanProcessors: [new SimpleSpanProcessor({ exporter })],
   });
   const tracer = provider.getTracer("test");
   const now = Date.now();

@@ -5,8 +5,6 @@
 //! are in memory, and the others are read from the [pages](super::map) of a store.
 
 mod rows;
-#[cfg(test)]
-mod tests;
 
 use std::sync::Arc;
 
@@ -277,3 +275,6 @@ fn split(lists: &[PostingList], depth: usize) -> [&[PostingList]; 2] {
         .split_at(lists.partition_point(|it| !is_right(&it.key, depth)))
         .into()
 }
+
+#[cfg(test)]
+mod tests;
