@@ -117,7 +117,7 @@ pub async fn list(connection: &Connection) -> Result<WithBasis<LogList>> {
         logs: all.iter().map(summary).collect::<Result<_>>()?,
         unconfirmed,
         not_proven: vec![
-            "the nodes report this list without a proof; `proofline cluster trust-policy` verifies it",
+            "this list is the word of the nodes; `proofline cluster trust-policy` verifies it",
         ],
     }))
 }
