@@ -2,7 +2,7 @@
 # Installs python-requirements.txt, once for each version of it, and prints the directory with the programs.
 set -euo pipefail
 requirements="$(dirname "$0")/python-requirements.txt"
-tools="${PROOFLINE_CACHE:-$HOME/.cache/proofline}/python-tools-$(sha256sum "$requirements" | cut -c1-16)"
+tools="${PROOFLINE_CACHE:-$HOME/.cache/proofline}/python-tools-$({ python3 --version; cat "$requirements"; } | sha256sum | cut -c1-16)"
 mkdir -p "$tools"
 
 # Checks run side by side, and none may see half an environment.
