@@ -28,12 +28,13 @@ const HELD: u64 = 20;
 const CALLS_PER_RULE_SET: u64 = 20_000;
 
 /// They run in this order, in a new directory for each size. The varied load has these names.
-const COMMANDS: [&str; 21] = [
+const COMMANDS: [&str; 22] = [
     "log calls --limit 100",
     "log calls --limit 100 --agent agent-7",
     "log calls --limit 100 --verdict held",
     "log calls --limit 100 --count",
     "log calls --format csv",
+    "log calls --format csv --from 30d",
     "log calls --output json",
     "log calls --verdict held --by-risk",
     "log query --agent agent-7",

@@ -331,12 +331,15 @@ impl<'a> FoundCalls<'a> {
         }
 
         let earliest = |from: u64| from.saturating_sub(CallFilter::RETRY_DELAY_MAX_NS);
+        let period = self.filter.from_unix_ns;
+        // Without a key or an end of the log, it has every entry of the period already.
+        let is_period_read = self.query.start().is_none() && self.since_ns.is_none();
+        if is_period_read && period == Some(0) {
+            return Ok(());
+        }
         let window = Window {
-            from: self
-                .filter
-                .from_unix_ns
-                .map(earliest)
-                .map(WindowBound::UnixNs),
+            from: period.map(earliest).map(WindowBound::UnixNs),
+            to: period.filter(|_| is_period_read).map(WindowBound::UnixNs),
             ..Window::default()
         };
         let keys = sessions

@@ -4,6 +4,7 @@ use proofline_cluster::spiffe;
 use proofline_kit::{Kit, expect, inputs::RULES, prelude::*};
 use proofline_testing::quick_or_full;
 use proofline_util::clock::now_unix_ns;
+use proofline_verifier::format_rfc3339;
 use proptest::{collection::vec, prelude::*};
 use serde_json::{Value, json};
 
@@ -106,6 +107,19 @@ fn check(steps: Vec<[u8; 4]>) {
         );
     }
     assert!(short_reads >= 3, "{short_reads}");
+
+    // A period that begins between a held call and its repeats.
+    let whole = table("");
+    let rows = whole["calls"].as_array().unwrap();
+    let time = |row: &Value| -> u64 { row["happened_unix_ns"].as_str().unwrap().parse().unwrap() };
+    let from = time(&rows[rows.len() / 2]);
+    let period = table(&format!("--from {}", format_rfc3339(from)));
+    let listed = period["calls"].as_array().unwrap().iter();
+    let expected = rows.iter().filter(|row| time(row) >= from);
+    assert_eq!(
+        Vec::from_iter(listed.map(|row| &row["index"])),
+        Vec::from_iter(expected.map(|row| &row["index"]))
+    );
 }
 
 proptest! {
