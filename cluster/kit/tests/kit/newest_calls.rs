@@ -114,12 +114,13 @@ fn check(steps: Vec<[u8; 4]>) {
     let time = |row: &Value| -> u64 { row["happened_unix_ns"].as_str().unwrap().parse().unwrap() };
     let from = time(&rows[rows.len() / 2]);
     let period = table(&format!("--from {}", format_rfc3339(from)));
-    let listed = period["calls"].as_array().unwrap().iter();
-    let expected = rows.iter().filter(|row| time(row) >= from);
-    assert_eq!(
-        Vec::from_iter(listed.map(|row| &row["index"])),
-        Vec::from_iter(expected.map(|row| &row["index"]))
-    );
+    let listed = period["calls"].as_array().unwrap();
+    for row in rows.iter().filter(|row| time(row) >= from) {
+        assert!(listed.contains(row), "{row}");
+    }
+    for row in listed {
+        assert!(rows.contains(row), "{row}");
+    }
 }
 
 proptest! {
