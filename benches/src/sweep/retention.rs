@@ -65,6 +65,12 @@ pub(super) async fn measure(bench: &BenchOptions) -> Result<()> {
         let process = *running.processes().first().context("no node")?;
         let before = thread_time(process, "payloads")?;
         clock_file.write_all_at(&SHIFT_S.to_ne_bytes(), 0)?;
+        let accepted = Command::new(binaries.path("proofline"))
+            .args(["cluster", "clock", "accept", "--profile"])
+            .arg(running.cluster.plan.profile("admin"))
+            .envs([("LD_PRELOAD", &library), ("CLOCK_FILE", &clock)])
+            .output()?;
+        ensure!(accepted.status.success(), "{accepted:?}");
         // Expiry also needs a commit at the new time.
         let mut connection = RelayConnection::open(relay.address, &relay.token).await?;
         connection
