@@ -112,7 +112,7 @@ fn check(steps: Vec<[u8; 4]>) {
     let whole = table("");
     let rows = whole["calls"].as_array().unwrap();
     let time = |row: &Value| -> u64 { row["happened_unix_ns"].as_str().unwrap().parse().unwrap() };
-    let from = time(&rows[rows.len() / 2]);
+    let from = time(&rows[rows.len() / 4]);
     let period = table(&format!("--from {}", format_rfc3339(from)));
     let listed = period["calls"].as_array().unwrap();
     for row in rows.iter().filter(|row| time(row) >= from) {
