@@ -20,6 +20,7 @@ use proofline_proofs::{
     DisclosedPayloads, EntryKeys, EvidenceKind, HeldCheckpoint, Integrity, LogEntry, Policy,
 };
 use proofline_proto::v1::event::Body as EventBody;
+use proofline_text::evidence::Source;
 
 use crate::audit::{self, Audit};
 use crate::markup::{page, safe, sentence, whole};
@@ -64,27 +65,27 @@ struct ReportContent {
 impl HtmlReport {
     /// Verifies a file like [`crate::verify`], and adds a section for it. If integrity is not
     /// verified, the section says so and shows none of the file's content.
-    pub fn verify(
+    pub fn verify<'a>(
         &mut self,
         name: &str,
-        file: &[u8],
+        file: impl Into<Source<'a>>,
         policy: &Policy,
         held: Option<&HeldCheckpoint>,
     ) -> Report {
-        self.add(name, file, policy, held).0
+        self.add(name, file.into(), policy, held).0
     }
 
     /// Verifies a file, and returns what a reader would open, by relative path: the report, the
     /// tables of an audit, and each trusted timestamp with the text that it covers. For a file that
     /// is not verified, that is only a report which says so.
-    pub fn unpack(
+    pub fn unpack<'a>(
         name: &str,
-        file: &[u8],
+        file: impl Into<Source<'a>>,
         policy: &Policy,
         held: Option<&HeldCheckpoint>,
     ) -> (Report, Vec<(String, Vec<u8>)>) {
         let mut page = Self::default();
-        let (report, contents) = page.add(name, file, policy, held);
+        let (report, contents) = page.add(name, file.into(), policy, held);
 
         let page = page.render().map(|page| ("report.html".to_owned(), page));
         let tables = contents.audit.iter().flat_map(Audit::members);
@@ -110,7 +111,7 @@ impl HtmlReport {
     fn add(
         &mut self,
         name: &str,
-        file: &[u8],
+        file: Source<'_>,
         policy: &Policy,
         held: Option<&HeldCheckpoint>,
     ) -> (Report, Contents) {
@@ -119,8 +120,10 @@ impl HtmlReport {
             verify_with_entries(file, policy, held, &mut |entry| content.add(entry));
 
         let name = file_name(name);
-        let payloads =
-            DisclosedPayloads::open(proofline_proofs::internal::DatedProof::proof_in(file));
+        let payloads = DisclosedPayloads::open(match file {
+            Source::Whole(file) => proofline_proofs::internal::DatedProof::proof_in(file).into(),
+            Source::Zip(_) => file,
+        });
         self.articles
             .push(match (report.integrity(), &contents.audit) {
                 (Integrity::Verified, Some(audit)) => {

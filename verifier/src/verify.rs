@@ -15,6 +15,7 @@ use proofline_proofs::{
     recognise,
 };
 use proofline_proto::logs;
+use proofline_text::evidence::Source;
 
 use self::answer::AnswerTally;
 pub(crate) use self::basis::{POLICY, TIME, TIME_DOUBT};
@@ -74,14 +75,18 @@ fn single(entry: &LogEntry) -> EventRun {
 
 /// Verifies a file of evidence, whose format it tells by its content. With `held`, the file's
 /// checkpoint must also continue that one.
-pub fn verify(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
-    verify_with_entries(file, policy, held, &mut |_| ()).0
+pub fn verify<'a>(
+    file: impl Into<Source<'a>>,
+    policy: &Policy,
+    held: Option<&HeldCheckpoint>,
+) -> Report {
+    verify_with_entries(file.into(), policy, held, &mut |_| ()).0
 }
 
 /// Returns the first and the last entry of a file, if it is verified and has any.
 pub fn entry_span(file: &[u8], policy: &Policy) -> Option<std::ops::RangeInclusive<u64>> {
     let (mut first, mut last) = (u64::MAX, 0);
-    verify_with_entries(file, policy, None, &mut |entry| {
+    verify_with_entries(file.into(), policy, None, &mut |entry| {
         (first, last) = (first.min(entry.index.0), last.max(entry.index.0))
     });
     (first <= last).then_some(first..=last)
@@ -129,28 +134,33 @@ pub fn verify_evidence(
     held: Option<&HeldCheckpoint>,
     on_page: &mut dyn FnMut(&VerifiedPage),
 ) -> Report {
-    verify_bundle(file, Trust::from_policy(policy), held, on_page).0
+    verify_bundle(file.into(), Trust::from_policy(policy), held, on_page).0
 }
 
 /// Like [`verify_evidence`], but also returns the tables and figures if the file is a verified
 /// audit pack, or the evidence for a control.
-pub fn verify_audit(
-    file: &[u8],
+pub fn verify_audit<'a>(
+    file: impl Into<Source<'a>>,
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
 ) -> (Report, Option<Audit>) {
-    let (report, contents) = verify_bundle(file, Trust::from_policy(policy), held, &mut |_| ());
+    let (report, contents) =
+        verify_bundle(file.into(), Trust::from_policy(policy), held, &mut |_| ());
     (report, contents.audit)
 }
 
 /// Like [`verify`], but also passes the file's entries to a callback. Trust them only if integrity
 /// is verified.
 pub(crate) fn verify_with_entries(
-    file: &[u8],
+    file: Source<'_>,
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
     on_entry: &mut dyn FnMut(&LogEntry),
 ) -> (Report, Contents) {
+    let Source::Whole(file) = file else {
+        return verify_zip(file, Trust::from_policy(policy), held, on_entry);
+    };
+
     let dates = match DatedProof::split(file)
         .map(|dated| dated.check(policy))
         .transpose()
@@ -193,18 +203,38 @@ fn verify_proof(
         Some(EvidenceKind::InheritedRows) => {
             Report::build(check_inherited_rows(file, policy, held), add_rows)
         }
-        Some(EvidenceKind::Evidence) => {
-            let mut on_page =
-                |page: &VerifiedPage| page.found.iter().for_each(|found| on_entry(&found.entry));
-            return verify_bundle(file, trust, held, &mut on_page);
-        }
+        Some(EvidenceKind::Evidence) => return verify_zip(file.into(), trust, held, on_entry),
         None => Report::from(check_unrecognised()),
     };
     (report, Contents::default())
 }
 
+fn verify_zip(
+    file: Source<'_>,
+    trust: Trust<'_>,
+    held: Option<&HeldCheckpoint>,
+    on_entry: &mut dyn FnMut(&LogEntry),
+) -> (Report, Contents) {
+    verify_bundle(file, trust, held, &mut |page| {
+        page.found.iter().for_each(|found| on_entry(&found.entry));
+    })
+}
+
 fn verify_bundle(
-    file: &[u8],
+    file: Source<'_>,
+    trust: Trust<'_>,
+    held: Option<&HeldCheckpoint>,
+    on_page: &mut dyn FnMut(&VerifiedPage),
+) -> (Report, Contents) {
+    let verified = report_on_bundle(file, trust, held, on_page);
+    match file.failure() {
+        Some(reason) => (Report::unreadable(reason.to_owned()), Contents::default()),
+        None => verified,
+    }
+}
+
+fn report_on_bundle(
+    file: Source<'_>,
     trust: Trust<'_>,
     held: Option<&HeldCheckpoint>,
     on_page: &mut dyn FnMut(&VerifiedPage),

@@ -1,11 +1,11 @@
 //! Keeps what a query has read in a temporary file, so that memory does not grow with it.
 //!
-//! The file is made in `$TMPDIR` or `/var/tmp`, because `/tmp` is often in memory. It has no name, so not
-//! even a killed process leaves it behind.
+//! The file has no name, so not even a killed process leaves it behind.
 
-use std::{env, fs::File, io::Write as _, ops::Range, os::unix::fs::FileExt as _};
+use std::{fs::File, io::Write as _, ops::Range, os::unix::fs::FileExt as _};
 
 use anyhow::{Context as _, Result};
+use proofline_util::durable::spool_directory;
 use proofline_verifier::{
     LogEntry,
     model::fold::{CallGrouper, Part},
@@ -61,7 +61,7 @@ impl Spool {
     fn flush(&mut self) -> std::io::Result<()> {
         let file = match self.file.take() {
             Some(file) => file,
-            None => tempfile::tempfile_in(env::var_os("TMPDIR").unwrap_or("/var/tmp".into()))?,
+            None => tempfile::tempfile_in(spool_directory())?,
         };
         self.file.insert(file).write_all(&self.tail)?;
         self.file_bytes += self.tail.len() as u64;

@@ -2,6 +2,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod evidence;
 pub mod shell;
 pub mod terminal;
 pub mod text_file;

@@ -164,14 +164,31 @@ pub fn write_export(
     existing: IfExists,
     readers: Readers,
 ) -> io::Result<()> {
+    write_export_with(path, existing, readers, |file| file.write_all(bytes))
+}
+
+/// Like [`write_export`], for content that is not in memory.
+pub fn write_export_with(
+    path: &Path,
+    existing: IfExists,
+    readers: Readers,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
     let is_stream =
         fs::metadata(path).is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
     if is_stream || path.starts_with("/dev") || path.starts_with("/proc") {
-        return fs::write(path, bytes);
+        return write(&mut File::create(path)?);
     }
 
     let path = &link_target(path);
-    AtomicFile::create_export(path, readers)?.finish_with(bytes, path, existing)
+    let mut file = AtomicFile::create_export(path, readers)?;
+    write(&mut file)?;
+    file.finish(path, existing)
+}
+
+/// Returns the directory for large temporary files. It is not `/tmp`, which is often in memory.
+pub fn spool_directory() -> PathBuf {
+    std::env::var_os("TMPDIR").map_or("/var/tmp".into(), PathBuf::from)
 }
 
 /// Writes a file atomically and durably. Only its owner can read a new one.

@@ -75,6 +75,8 @@ pub struct SessionLocation {
     pub session_id: String,
     /// Zero-based position of the entry.
     pub position: SessionPosition,
+    /// Whether the session has no earlier entry, in this log or another.
+    pub is_first: bool,
     /// Root of the session tree after this entry, as the entry says.
     pub root: ContentHash,
 }
@@ -282,6 +284,7 @@ fn parse_session(
             tenant_id: session.tenant_id,
             session_id: session.session_id,
             position: SessionPosition(session.position),
+            is_first: session.position == 0 && session.continues.is_none(),
             root: parse_hash(root).map_err(EntryError::SessionRoot)?,
         })),
         None | Some(_) => Err(EntryError::SessionRootPresence),

@@ -12,6 +12,7 @@ mod session_proof;
 mod tlog;
 
 use proofline_proto::v1::{self, entry_core::Body};
+use proofline_text::evidence::ZIP_PREFIX;
 use prost::Message as _;
 use thiserror::Error;
 
@@ -110,9 +111,6 @@ pub fn checkpoint_in(file: &[u8]) -> Option<Vec<u8>> {
     UnverifiedCheckpoint::parse(&note).is_ok().then_some(note)
 }
 
-/// The magic bytes of a non-empty zip file.
-const ARCHIVE_PREFIX: &[u8] = b"PK\x03\x04";
-
 /// Tells the format of a file by its content.
 pub fn recognise(file: &[u8]) -> Option<EvidenceKind> {
     const TLOG_PROOF_PREFIX: &[u8] = b"c2sp.org/tlog-proof@";
@@ -126,7 +124,7 @@ pub fn recognise(file: &[u8]) -> Option<EvidenceKind> {
     if file.starts_with(inherited_rows::HEADER.as_bytes()) {
         return Some(EvidenceKind::InheritedRows);
     }
-    if file.starts_with(ARCHIVE_PREFIX) {
+    if file.starts_with(ZIP_PREFIX) {
         return Some(EvidenceKind::Evidence);
     }
 

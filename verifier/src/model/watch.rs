@@ -248,6 +248,7 @@ mod tests {
                 index: EntryIndex(0),
                 committed_unix_ns: at * NS_PER_S,
                 session: Some(SessionLocation {
+                    is_first: false,
                     tenant_id: SESSION.0.to_owned(),
                     session_id: SESSION.1.to_owned(),
                     position: SessionPosition(0),

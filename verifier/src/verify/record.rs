@@ -6,6 +6,7 @@ use proofline_proofs::{
     TreeHash as _, VerifiedPage,
 };
 use proofline_proto::{logs, v1};
+use proofline_text::evidence::Source;
 
 use super::facts::{self, fact};
 use crate::audit::{AUDIT_LAYOUT, Audit, AuditBuilder, Difference};
@@ -33,7 +34,7 @@ const LAYOUT_4: &str = "in a file of release 0.5.0 or earlier, `records_reached`
 
 /// An audit file whose proofs and signatures hold.
 pub(super) struct AuditFile<'a> {
-    pub(super) bytes: &'a [u8],
+    pub(super) bytes: Source<'a>,
     pub(super) bundle: &'a ProvenBundle<'a>,
     pub(super) record: &'a ProvenRecord<'a>,
     pub(super) policy: &'a Policy,

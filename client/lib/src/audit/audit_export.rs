@@ -9,10 +9,12 @@ mod earlier_logs;
 use std::collections::BTreeMap;
 
 use proofline_proto::v1;
+use proofline_text::evidence::{PinnedFile, Source};
 use proofline_verifier::{
     AUDIT_FORMAT, Audit, LogEntry, Manifest, Policy, TreeSize, sample_positions, verify_audit,
 };
 use prost::Message as _;
+use tempfile::SpooledTempFile;
 use tonic::Streaming;
 
 use super::{lineage::TracedPage, list_fetcher::ListFetcher};
@@ -51,11 +53,11 @@ pub struct AuditRequest {
 }
 
 /// An audit file that is not written yet.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 #[non_exhaustive]
 pub struct AuditExport {
     /// The zip file. Verify it before you rely on it.
-    pub bytes: Vec<u8>,
+    pub file: PinnedFile,
     /// The checkpoint of the newest log. Compare it with a held checkpoint.
     pub checkpoint: Vec<u8>,
 }
@@ -66,7 +68,7 @@ struct Draft<'a> {
     scope: v1::AuditScope,
     /// The repairs of time that the file will show.
     repairs: Vec<v1::MisdatedStretch>,
-    file: EvidenceFile<std::io::Cursor<Vec<u8>>>,
+    file: EvidenceFile<SpooledTempFile>,
     logs: BTreeMap<u32, LogDependencies>,
     pages: u64,
 }
@@ -85,7 +87,7 @@ impl Client {
             request,
             scope: request.scope.clone(),
             repairs: Vec::new(),
-            file: EvidenceFile::in_memory(),
+            file: EvidenceFile::draft(),
             logs: BTreeMap::new(),
             pages: 0,
         };
@@ -149,10 +151,10 @@ impl Client {
         // Only payloads change the tables.
         let verified = verified
             .filter(|_| !has_payloads)
-            .or_else(|| verify_audit(&plain, &policy, None).1);
+            .or_else(|| verify_audit(Source::Zip(&plain), &policy, None).1);
         let Some(audit) = verified else {
             return Ok(AuditExport {
-                bytes: plain,
+                file: plain,
                 checkpoint: note,
             });
         };
@@ -168,7 +170,7 @@ impl Client {
                 .await?;
         }
         Ok(AuditExport {
-            bytes: self.assemble(&mut draft, Some(&audit)).await?,
+            file: self.assemble(&mut draft, Some(&audit)).await?,
             checkpoint: note,
         })
     }
@@ -195,8 +197,8 @@ impl Client {
         // New entries may show that more are needed, so the draft is verified until none come.
         loop {
             let policy = self.policy_for(policy, draft.newest_note()?).await;
-            let Some(audit) = verify_audit(&self.assemble(draft, None).await?, &policy, None).1
-            else {
+            let file = self.assemble(draft, None).await?;
+            let Some(audit) = verify_audit(Source::Zip(&file), &policy, None).1 else {
                 return Ok(None);
             };
 
@@ -339,7 +341,7 @@ impl Client {
         &self,
         draft: &mut Draft<'_>,
         audit: Option<&Audit>,
-    ) -> Result<Vec<u8>, EvidenceExportError> {
+    ) -> Result<PinnedFile, EvidenceExportError> {
         let mut file = draft.file.fork()?;
         let request = draft.request;
         let tenant = tenant_of(&draft.scope);
@@ -368,7 +370,7 @@ impl Client {
             entries: audit.map_or(0, Audit::evidence_entries),
             members: Vec::new(),
         };
-        Ok(file.finish(AUDIT_FORMAT, manifest)?.into_inner())
+        file.finish_pinned(AUDIT_FORMAT, manifest)
     }
 }
 

@@ -3,20 +3,21 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io::{self, Write},
-    io::{Cursor, Seek},
+    io::{self, Seek, Write},
     mem,
     path::{Path, PathBuf},
 };
 
 use proofline_proto::v1::{self, command::Action, disclosed_payload::State, entry_core::Body};
 use proofline_proto::{Reason, logs};
-use proofline_util::durable::{AtomicFile, Readers};
+use proofline_text::evidence::PinnedFile;
+use proofline_util::durable::{AtomicFile, Readers, spool_directory};
 use proofline_verifier::{
     Checkpoint, CheckpointError, ConsistencyProof, EntryIndex, LogEntry, LogHash, Manifest,
     ManifestMember, SignedNote, TreeError, TreeHash as _, TreeSize, action_of, parse_path,
 };
 use prost::Message as _;
+use tempfile::{SpooledTempFile, spooled_tempfile_in};
 use thiserror::Error;
 use zip::{ZipWriter, result::ZipError, write::SimpleFileOptions};
 
@@ -28,6 +29,8 @@ use crate::{
 
 /// The most operators that a node accepts in one request for registrations.
 const PASSKEY_OPERATORS_PER_REQUEST: usize = 100;
+/// A larger draft goes into a temporary file without a name.
+const DRAFT_MEMORY_BYTES_MAX: usize = 8 << 20;
 
 /// An error exporting an evidence file.
 #[derive(Debug, Error)]
@@ -108,28 +111,45 @@ impl EvidenceFile<AtomicFile> {
     }
 }
 
-impl EvidenceFile<Cursor<Vec<u8>>> {
-    pub(super) fn in_memory() -> Self {
+impl EvidenceFile<SpooledTempFile> {
+    pub(super) fn draft() -> Self {
         Self {
-            path: "the zip file".into(),
-            archive: ZipWriter::new(Cursor::default()),
+            path: spool_directory(),
+            archive: ZipWriter::new(spool()),
             members: Vec::new(),
         }
     }
 
     /// Returns a file with the same members, without compressing them again.
     pub(super) fn fork(&mut self) -> Result<Self, EvidenceExportError> {
-        let failed = |error: ZipError| file_error(&self.path)(error.into());
-        let open = mem::replace(&mut self.archive, ZipWriter::new(Cursor::default()));
-        let bytes = open.finish().map_err(failed)?;
+        let mut copy = || -> Result<_, ZipError> {
+            let mut own = mem::replace(&mut self.archive, ZipWriter::new(spool())).finish()?;
+            let mut copy = spool();
+            own.rewind()?;
+            io::copy(&mut own, &mut copy)?;
 
-        self.archive = ZipWriter::new_append(bytes.clone()).map_err(failed)?;
+            self.archive = ZipWriter::new_append(own)?;
+            ZipWriter::new_append(copy)
+        };
         Ok(Self {
+            archive: copy().map_err(|error| file_error(&self.path)(error.into()))?,
             path: self.path.clone(),
-            archive: ZipWriter::new_append(bytes).map_err(failed)?,
             members: self.members.clone(),
         })
     }
+
+    /// Like [`Self::finish`], and opens the result for a verifier.
+    pub(super) fn finish_pinned(
+        self,
+        format: &str,
+        manifest: Manifest,
+    ) -> Result<PinnedFile, EvidenceExportError> {
+        PinnedFile::new(self.finish(format, manifest)?).map_err(file_error(&spool_directory()))
+    }
+}
+
+fn spool() -> SpooledTempFile {
+    spooled_tempfile_in(DRAFT_MEMORY_BYTES_MAX, spool_directory())
 }
 
 impl<W: Write + Seek> EvidenceFile<W> {

@@ -12,6 +12,8 @@ mod pages;
 mod payloads;
 mod record;
 
+use proofline_text::evidence::Source;
+
 use super::attestations::{self, AttestedLog};
 use crate::attestation::Attestations;
 use crate::check::{CheckName, Checklist, EvidenceKind, NotProven, Outcome, Refusal as _};
@@ -98,7 +100,7 @@ pub enum BundleContents<'a> {
 /// Checks an `.evidence.zip` file, and returns it with its walk. It passes each page of an answer to a
 /// callback as soon as that is verified; trust the pages only if every check passes.
 pub fn check_bundle<'a>(
-    file: &'a [u8],
+    file: Source<'a>,
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
     on_page: &mut dyn FnMut(&VerifiedPage),
@@ -111,7 +113,7 @@ pub fn check_bundle<'a>(
 
 fn run_checks<'a>(
     checklist: &mut Checklist,
-    file: &'a [u8],
+    file: Source<'a>,
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
     on_page: &mut dyn FnMut(&VerifiedPage),
@@ -125,7 +127,7 @@ fn run_checks<'a>(
         format!(
             "{format}, {} members, {} bytes",
             members.manifest.members.len(),
-            file.len()
+            file.size()
         )
     };
 
@@ -237,7 +239,10 @@ fn check_answer(
 }
 
 pub(super) fn checkpoint_in(file: &[u8]) -> Option<Vec<u8>> {
-    BundleMembers::open(file).ok()?.read("checkpoint").ok()?
+    BundleMembers::open(file.into())
+        .ok()?
+        .read("checkpoint")
+        .ok()?
 }
 
 /// Reads the checkpoint, and the consistency proof where there is one.

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Parser as _;
+use proofline_text::evidence::Evidence;
 use proofline_text::text_file::{read_evidence, read_lines};
 use proofline_util::durable::{IfExists, Readers, write_export};
 use proofline_verifier::{
@@ -122,25 +123,26 @@ fn print(
 
     for file in &arguments.files {
         let name = file.to_string_lossy().into_owned();
-        let mut report = match (&extra.entry, read_evidence(file)) {
-            (Some(entry), Ok(file)) => verify_cose_receipt(&file, Some(entry), policy, held),
-            (None, Ok(file)) if arguments.report.is_some() => {
-                page.verify(&name, &file, policy, held)
-            }
-            (None, Ok(file)) => match &arguments.out_dir {
-                Some(directory) => {
-                    let (report, files) = HtmlReport::unpack(&name, &file, policy, held);
-                    write_all(directory, files, readers_of([&report]))?;
-                    report
+        let verified = match &extra.entry {
+            Some(entry) => read_evidence(file)
+                .map(|file| verify_cose_receipt(&file, Some(entry), policy, held)),
+            None => match (Evidence::open(file), &arguments.out_dir) {
+                (Ok(file), _) if arguments.report.is_some() => {
+                    Ok(page.verify(&name, file.source(), policy, held))
                 }
-                None => verify(&file, policy, held),
+                (Ok(file), Some(directory)) => {
+                    let (report, files) = HtmlReport::unpack(&name, file.source(), policy, held);
+                    write_all(directory, files, readers_of([&report]))?;
+                    Ok(report)
+                }
+                (file, _) => file.map(|file| verify(file.source(), policy, held)),
             },
-            (_, Err(error)) => {
-                let report = Report::unreadable(error.to_string());
-                page.refuse(&name, &report);
-                report
-            }
         };
+        let mut report = verified.unwrap_or_else(|error| {
+            let report = Report::unreadable(error.to_string());
+            page.refuse(&name, &report);
+            report
+        });
 
         if arguments.require_time {
             report.require_time();

@@ -3,8 +3,9 @@
 use anyhow::{Context as _, Result};
 use proofline_client::AuditRequest;
 use proofline_proto::v1;
+use proofline_text::evidence::{PinnedFile, Source};
 use proofline_util::clock;
-use proofline_util::durable::write_export;
+use proofline_util::durable::{write_export, write_export_with};
 use proofline_verifier::{Audit, FileReport, HeldCheckpoint, HtmlReport, Integrity, verify_audit};
 use proofline_views::{Connection, HeldSizes};
 
@@ -16,7 +17,7 @@ use super::{
 use crate::{output::CommandOutput, progress};
 
 pub(crate) struct AuditFile {
-    content: Vec<u8>,
+    content: PinnedFile,
     /// The HTML report, if one is wanted.
     page: Option<String>,
     checkpoint: Vec<u8>,
@@ -74,7 +75,8 @@ impl AuditFile {
             .policy_for(&exported.checkpoint)
             .await?
             .with_timestamp_roots(roots);
-        let (mut report, audit) = verify_audit(&exported.bytes, &policy, held.as_ref());
+        let source = Source::Zip(&exported.file);
+        let (mut report, audit) = verify_audit(source, &policy, held.as_ref());
         if options.allow_incomplete {
             report.allow_incomplete();
         }
@@ -83,7 +85,7 @@ impl AuditFile {
         if options.report.is_some() {
             drop(page.verify(
                 &options.out.to_string_lossy(),
-                &exported.bytes,
+                source,
                 &policy,
                 held.as_ref(),
             ));
@@ -92,8 +94,8 @@ impl AuditFile {
         let policy_file = connection.profile.load_policy()?;
         Ok(Self {
             is_policy_current: policy_file.verify_checkpoint(&exported.checkpoint).is_ok(),
-            bytes: exported.bytes.len(),
-            content: exported.bytes,
+            bytes: source.size(),
+            content: exported.file,
             page: page.render(),
             checkpoint: exported.checkpoint,
             held_before,
@@ -122,12 +124,9 @@ impl AuditFile {
         connection: &Connection,
     ) -> Result<()> {
         let readers = options.payloads().readers();
-        write_export(
-            &options.out,
-            &std::mem::take(&mut self.content),
-            options.existing(),
-            readers,
-        )
+        write_export_with(&options.out, options.existing(), readers, |file| {
+            self.content.write_to(file)
+        })
         .with_context(|| self.checked.file.clone())?;
         if let Some((path, page)) = options.report.as_ref().zip(self.page.take()) {
             write_export(path, page.as_bytes(), options.existing(), readers)

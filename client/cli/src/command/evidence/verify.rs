@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use proofline_client::{FollowedPolicy, Profile};
+use proofline_text::evidence::Evidence;
 use proofline_text::text_file::{read_evidence, read_lines};
 use proofline_verifier::{
     ConsistencyProof, FileReports, HeldCheckpoint, Integrity, Policy, Report, TimestampRoots,
@@ -65,13 +66,12 @@ pub(super) fn run(arguments: &VerifyArguments, global: &GlobalOptions) -> Result
         .transpose()?;
     let mut reports = FileReports::default();
     for file in &arguments.files {
-        let mut report = match read_evidence(file) {
-            Ok(bytes) if entry.is_some() => {
-                verify_cose_receipt(&bytes, entry.as_deref(), &policy, held.as_ref())
-            }
-            Ok(bytes) => verify(&bytes, &policy, held.as_ref()),
-            Err(error) => Report::unreadable(error.to_string()),
+        let verified = match &entry {
+            Some(entry) => read_evidence(file)
+                .map(|it| verify_cose_receipt(&it, Some(entry), &policy, held.as_ref())),
+            None => Evidence::open(file).map(|it| verify(it.source(), &policy, held.as_ref())),
         };
+        let mut report = verified.unwrap_or_else(|error| Report::unreadable(error.to_string()));
         if arguments.require_time {
             report.require_time();
         }

@@ -5,9 +5,12 @@
 //! unique, and no member is decompressed beyond its declared size or the format's limits.
 //! Timestamps, attributes and extra fields are ignored.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use flate2::{Crc, Decompress, FlushDecompress, Status};
+use proofline_text::evidence::Source;
 use thiserror::Error;
 
 /// Maximum total uncompressed size of all members.
@@ -56,7 +59,8 @@ pub(crate) enum ArchiveError {
 /// The members of a zip file, by name, still compressed.
 #[derive(Clone, Debug)]
 pub(super) struct Archive<'a> {
-    members: BTreeMap<String, CompressedMember<'a>>,
+    file: Source<'a>,
+    members: BTreeMap<String, CompressedMember>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,15 +74,16 @@ struct MemberHeader {
 }
 
 #[derive(Clone, Debug)]
-struct CompressedMember<'a> {
+struct CompressedMember {
     header: MemberHeader,
-    data: &'a [u8],
+    data: Range<usize>,
 }
 
 impl<'a> Archive<'a> {
     /// Reads the directory of a zip file. Nothing is unpacked yet.
-    pub(super) fn parse(file: &'a [u8]) -> Result<Self, ArchiveError> {
-        let (mut directory, directory_at, count) = directory(file)?;
+    pub(super) fn parse(file: Source<'a>) -> Result<Self, ArchiveError> {
+        let (directory, directory_at, count) = directory(file)?;
+        let mut directory = &*directory;
 
         let mut members = BTreeMap::new();
         let mut unpacked = 0_u64;
@@ -121,7 +126,7 @@ impl<'a> Archive<'a> {
 
         let is_whole = directory.is_empty() && at == directory_at;
         if is_whole {
-            Ok(Self { members })
+            Ok(Self { file, members })
         } else {
             Err(ArchiveError::Layout("bytes belong to no member"))
         }
@@ -138,9 +143,10 @@ impl<'a> Archive<'a> {
             return Ok(None);
         };
         let failed = || ArchiveError::Unpack(name.to_owned());
+        let data = self.file.get(member.data.clone()).ok_or_else(failed)?;
         let bytes = match member.header.method {
-            STORED => member.data.to_vec(),
-            _ => inflate(member.data, member.header.bytes as usize).ok_or_else(failed)?,
+            STORED => data.into_owned(),
+            _ => inflate(&data, member.header.bytes as usize).ok_or_else(failed)?,
         };
 
         let mut crc = Crc::new();
@@ -167,13 +173,10 @@ fn inflate(packed: &[u8], bytes: usize) -> Option<Vec<u8>> {
 }
 
 /// Finds the central directory; returns its bytes, its offset and its member count.
-fn directory(file: &[u8]) -> Result<(&[u8], usize, u16), ArchiveError> {
+fn directory(file: Source<'_>) -> Result<(Cow<'_, [u8]>, usize, u16), ArchiveError> {
     const NO_END: ArchiveError = ArchiveError::Layout("it does not end as a zip file does");
-    let (rest, mut end) = file
-        .len()
-        .checked_sub(END_BYTES)
-        .and_then(|at| file.split_at_checked(at))
-        .ok_or(NO_END)?;
+    let end_at = file.size().checked_sub(END_BYTES).ok_or(NO_END)?;
+    let mut end = &*file.get(end_at..file.size()).ok_or(NO_END)?;
 
     let signature = u32_of(&mut end).ok_or(NO_END)?;
     let disks = (u16_of(&mut end), u16_of(&mut end));
@@ -188,10 +191,10 @@ fn directory(file: &[u8]) -> Result<(&[u8], usize, u16), ArchiveError> {
         && disks == (Some(0), Some(0))
         && counts.0 == counts.1
         && u16_of(&mut end) == Some(0);
-    let (_, directory) = rest
-        .split_at_checked(at)
-        .filter(|(_, directory)| is_plain && directory.len() == size)
-        .ok_or(NO_END)?;
+    if !is_plain || end_at.checked_sub(at) != Some(size) {
+        return Err(NO_END);
+    }
+    let directory = file.get(at..end_at).ok_or(NO_END)?;
     Ok((directory, at, counts.0))
 }
 
@@ -230,26 +233,28 @@ fn central(directory: &mut &[u8]) -> Result<(MemberHeader, usize), ArchiveError>
     ))
 }
 
-/// Reads the local header at an offset, which must match the central one, and the compressed data
-/// after it. Advances the offset past both.
-fn local<'a>(
-    file: &'a [u8],
+/// Reads the local header at an offset, which must match the central one, and returns where the
+/// compressed data after it is. Advances the offset past both.
+fn local(
+    file: Source<'_>,
     at: &mut usize,
     expected: &MemberHeader,
-) -> Result<&'a [u8], ArchiveError> {
+) -> Result<Range<usize>, ArchiveError> {
     const DAMAGED: ArchiveError = ArchiveError::Layout("a header before a member");
-    let (_, rest) = file.split_at_checked(*at).ok_or(DAMAGED)?;
-    let (mut fixed, rest) = rest.split_at_checked(LOCAL_BYTES).ok_or(DAMAGED)?;
-    let fixed = &mut fixed;
+    let mut next = |bytes: usize| {
+        let end = at.checked_add(bytes).filter(|end| *end <= file.size());
+        let end = end.ok_or(DAMAGED)?;
+        Ok(std::mem::replace(at, end)..end)
+    };
+
+    let fixed = &mut &*file.get(next(LOCAL_BYTES)?).ok_or(DAMAGED)?;
     let is_header = u32_of(fixed) == Some(0x0403_4b50);
     skip(fixed, 2);
     let (header, name_bytes, extra_bytes) = shared(fixed).ok_or(DAMAGED)?;
 
-    let (name, rest) = rest.split_at_checked(name_bytes).ok_or(DAMAGED)?;
-    let (_, rest) = rest.split_at_checked(extra_bytes).ok_or(DAMAGED)?;
-    let (data, _) = rest
-        .split_at_checked(expected.packed_bytes as usize)
-        .ok_or(DAMAGED)?;
+    let name = file.get(next(name_bytes)?).ok_or(DAMAGED)?;
+    next(extra_bytes)?;
+    let data = next(expected.packed_bytes as usize)?;
 
     let local = MemberHeader {
         name: name.to_vec(),
@@ -258,8 +263,6 @@ fn local<'a>(
     if !is_header || *expected != local {
         return Err(ArchiveError::Layout("the headers of a member differ"));
     }
-
-    *at += LOCAL_BYTES + name_bytes + extra_bytes + data.len();
     Ok(data)
 }
 

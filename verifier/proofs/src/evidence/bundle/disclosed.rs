@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use proofline_proto::v1::{self, disclosed_payload::State};
+use proofline_text::evidence::Source;
 
 use super::members::{BundleMembers, PayloadId, content_name};
 use crate::coordinate::EntryIndex;
@@ -18,7 +19,7 @@ pub struct DisclosedPayloads<'a> {
 
 impl<'a> DisclosedPayloads<'a> {
     /// Returns `None` unless the file is an `.evidence.zip` that was exported with its payloads.
-    pub fn open(file: &'a [u8]) -> Option<Self> {
+    pub fn open(file: Source<'a>) -> Option<Self> {
         let members = BundleMembers::open(file).ok()?;
         let list: v1::PayloadList =
             decode_file("PayloadList", &members.read("payloads.binpb").ok()??).ok()?;

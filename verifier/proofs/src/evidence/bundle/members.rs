@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use proofline_proto::v1;
+use proofline_text::evidence::Source;
 use thiserror::Error;
 
 use super::archive::{Archive, ArchiveError};
@@ -98,7 +99,7 @@ pub(super) struct BundleMembers<'a> {
 
 impl<'a> BundleMembers<'a> {
     /// Opens a file: every name is one of the format, and pages have no gap.
-    pub(super) fn open(file: &'a [u8]) -> Result<Self, FormatError> {
+    pub(super) fn open(file: Source<'a>) -> Result<Self, FormatError> {
         let archive = Archive::parse(file)?;
         let has_walk = archive.names().any(|name| name == WALK);
         let has_logs = has_walk || archive.names().any(|name| name == QUESTION);

@@ -106,22 +106,24 @@ pub(super) fn check<'a>(
 impl ProvenRecord<'_> {
     /// Reads the entries again, page by page, each with its exact bytes.
     pub fn pages(&self) -> impl Iterator<Item = Vec<(LogEntry, Bytes)>> {
-        (0..self.members.pages).map(|number| {
-            let (page, _) = page(&self.members, number).expect("the page was read before");
+        self.read_again().map(|entries| {
             let parse = |indexed: v1::IndexedEntry| {
                 let entry = LogEntry::parse(&indexed.entry).expect("the entry was parsed before");
                 (entry, indexed.entry)
             };
-            page.entries.into_iter().map(parse).collect()
+            entries.into_iter().map(parse).collect()
         })
     }
 
     /// Reads the index and the exact bytes of each entry again.
     pub fn exact_entries(&self) -> impl Iterator<Item = (u64, Bytes)> {
-        (0..self.members.pages).flat_map(|number| {
-            let (page, _) = page(&self.members, number).expect("the page was read before");
-            page.entries.into_iter().map(|it| (it.index, it.entry))
-        })
+        self.read_again().flatten().map(|it| (it.index, it.entry))
+    }
+
+    /// Each page was read before, so this ends early only if the file's source reports a failure.
+    fn read_again(&self) -> impl Iterator<Item = Vec<v1::IndexedEntry>> {
+        let pages = (0..self.members.pages).map_while(|number| page(&self.members, number).ok());
+        pages.map(|(page, _)| page.entries)
     }
 
     /// Makes the last check, and returns whether it passed. Nobody signs the tables, so they count
