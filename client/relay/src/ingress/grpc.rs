@@ -9,7 +9,7 @@ use axum::{
     http::{HeaderMap, Request, Response},
     routing::{MethodRouter, post},
 };
-use bytes::{Buf as _, BufMut as _};
+use bytes::BufMut as _;
 use tonic::{
     Code, Status,
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
@@ -20,7 +20,7 @@ use crate::{
     identity::caller::RequestOrigin,
     ingress::Relay,
     protocol::{
-        body_budget::BODY_BYTES_MAX,
+        body_budget::{BODY_BYTES_MAX, BodyShare},
         compression::decompress,
         response::{ApiError, ErrorCode},
     },
@@ -45,9 +45,10 @@ where
     post(
         move |State(relay): State<Arc<Relay>>,
               Extension(origin): Extension<RequestOrigin>,
+              Extension(share): Extension<BodyShare>,
               headers: HeaderMap,
               body: Body| {
-            serve(headers, body, move |headers, message| {
+            serve(headers, body, share, move |headers, message| {
                 handler(GrpcCall {
                     relay: Arc::clone(&relay),
                     origin,
@@ -63,9 +64,10 @@ where
 pub(crate) const fn code(error: ErrorCode) -> Code {
     match error {
         ErrorCode::UnknownCaller => Code::Unauthenticated,
-        ErrorCode::JournalFull | ErrorCode::LedgerAway | ErrorCode::StaleDirectory => {
-            Code::Unavailable
-        }
+        ErrorCode::Busy
+        | ErrorCode::JournalFull
+        | ErrorCode::LedgerAway
+        | ErrorCode::StaleDirectory => Code::Unavailable,
         ErrorCode::TooLarge => Code::ResourceExhausted,
         _ => Code::InvalidArgument,
     }
@@ -74,6 +76,7 @@ pub(crate) const fn code(error: ErrorCode) -> Code {
 async fn serve<Output, Reply>(
     mut headers: HeaderMap,
     body: Body,
+    share: BodyShare,
     handler: impl Fn(HeaderMap, Bytes) -> Output,
 ) -> Response<Body>
 where
@@ -84,14 +87,13 @@ where
     let encoding = encoding
         .as_ref()
         .map_or("", |value| value.to_str().unwrap_or("?"));
-    let body = match plain_frame(encoding, body).await {
-        Ok(body) => body,
+    let message = match plain_message(encoding, body, &share).await {
+        Ok(message) => message,
         Err(status) => return status.into_http(),
     };
 
-    let service = tower::service_fn(move |request: tonic::Request<Bytes>| {
-        let (metadata, _, message) = request.into_parts();
-        let output = handler(metadata.into_headers(), message);
+    let service = tower::service_fn(move |request: tonic::Request<()>| {
+        let output = handler(request.into_parts().0.into_headers(), message.clone());
         async move {
             let reply = output
                 .await
@@ -100,15 +102,18 @@ where
         }
     });
 
-    let mut request = Request::new(Body::from(body));
+    // tonic gets an empty frame, because it would copy the message.
+    let mut request = Request::new(Body::from(&[0; 5][..]));
     *request.headers_mut() = headers;
-    let mut grpc = Grpc::new(RawCodec).max_decoding_message_size(usize::MAX);
-    grpc.unary(service, request).await.map(Body::new)
+    Grpc::new(RawCodec)
+        .unary(service, request)
+        .await
+        .map(Body::new)
 }
 
-/// Returns the request's one frame without compression, of which tonic knows fewer kinds than
+/// Returns the request's one message without compression, of which tonic knows fewer kinds than
 /// exporters do.
-async fn plain_frame(encoding: &str, body: Body) -> Result<Bytes, Status> {
+async fn plain_message(encoding: &str, body: Body, share: &BodyShare) -> Result<Bytes, Status> {
     let too_large = |_| {
         Status::resource_exhausted(format!(
             "the request did not arrive whole, or has more than {BODY_BYTES_MAX} bytes"
@@ -123,31 +128,22 @@ async fn plain_frame(encoding: &str, body: Body) -> Result<Bytes, Status> {
         return Err(Status::internal("the request is not one whole frame"));
     }
     if *is_compressed == 0 {
-        return Ok(frame);
+        return Ok(frame.slice(5..));
     }
 
-    let status = |problem: ApiError| {
-        Status::new(
-            if problem.error == ErrorCode::TooLarge {
-                code(problem.error)
-            } else {
-                Code::Internal
-            },
-            problem.message,
-        )
-    };
-    let message = decompress(encoding, frame.slice(5..)).map_err(status)?;
-
-    let length = u32::try_from(message.len()).unwrap_or(u32::MAX);
-    Ok([&[0], &length.to_be_bytes()[..], &message].concat().into())
+    let message = decompress(encoding, frame.slice(5..), share).await;
+    message.map_err(|problem| match code(problem.error) {
+        Code::InvalidArgument => Status::internal(problem.message),
+        code => Status::new(code, problem.message),
+    })
 }
 
-/// Passes messages through as bytes.
+/// Passes replies through as bytes.
 struct RawCodec;
 
 impl Codec for RawCodec {
     type Encode = Vec<u8>;
-    type Decode = Bytes;
+    type Decode = ();
     type Encoder = Self;
     type Decoder = Self;
 
@@ -171,11 +167,11 @@ impl Encoder for RawCodec {
 }
 
 impl Decoder for RawCodec {
-    type Item = Bytes;
+    type Item = ();
     type Error = Status;
 
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    fn decode(&mut self, _: &mut DecodeBuf<'_>) -> Result<Option<()>, Status> {
+        Ok(Some(()))
     }
 }
 
@@ -216,7 +212,10 @@ mod tests {
                 Ok(message)
             }
         };
-        let (head, body) = serve(headers, body.into(), handler).await.into_parts();
+        let share = crate::protocol::body_budget::BodyBudget::default().share_of(String::new());
+        let (head, body) = serve(headers, body.into(), share, handler)
+            .await
+            .into_parts();
         let body = body.collect().await.unwrap();
         (
             Status::from_header_map(body.trailers().unwrap_or(&head.headers))

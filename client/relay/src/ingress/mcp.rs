@@ -14,6 +14,7 @@ mod masking;
 mod message;
 mod open_calls;
 mod outcome;
+mod response_tap;
 mod sse;
 mod stdio;
 mod streamable;

@@ -23,6 +23,7 @@ use crate::{
         grpc::{self, GrpcCall},
     },
     protocol::{
+        body_budget::BodyShare,
         compression::decompress,
         response::{ApiError, ErrorCode},
     },
@@ -90,13 +91,23 @@ pub(crate) fn routes() -> Router<Arc<Relay>> {
         post(
             move |State(relay): State<Arc<Relay>>,
                   Extension(origin): Extension<RequestOrigin>,
+                  Extension(share): Extension<BodyShare>,
                   headers: HeaderMap,
                   body: Bytes| async move {
                 let authorization = headers
                     .get(header::AUTHORIZATION)
                     .and_then(|value| value.to_str().ok())
                     .map(str::to_owned);
-                export(&relay, signal, authorization, origin, &headers, body).await
+                export(
+                    &relay,
+                    signal,
+                    authorization,
+                    origin,
+                    &headers,
+                    body,
+                    &share,
+                )
+                .await
             },
         )
     };
@@ -142,6 +153,7 @@ fn by_grpc(signal: OtlpSignal) -> MethodRouter<Arc<Relay>> {
 async fn by_path(
     State(relay): State<Arc<Relay>>,
     Extension(origin): Extension<RequestOrigin>,
+    Extension(share): Extension<BodyShare>,
     Path((token, signal)): Path<(String, String)>,
     headers: HeaderMap,
     body: Bytes,
@@ -155,6 +167,7 @@ async fn by_path(
                 origin,
                 &headers,
                 body,
+                &share,
             )
             .await
         }
@@ -173,6 +186,7 @@ async fn export(
     origin: RequestOrigin,
     headers: &HeaderMap,
     body: Bytes,
+    share: &BodyShare,
 ) -> Response<Body> {
     let is_json = headers
         .get(header::CONTENT_TYPE)
@@ -187,7 +201,7 @@ async fn export(
         let encoding = headers
             .get(header::CONTENT_ENCODING)
             .map_or("", |value| value.to_str().unwrap_or("?"));
-        let body = decompress(encoding, body)?;
+        let body = decompress(encoding, body, share).await?;
         ingest(relay, signal, authorization.as_deref(), origin, form, body).await
     };
 
@@ -262,9 +276,10 @@ fn refusal(problem: &ApiError, form: OtlpEncoding) -> Response<Body> {
         ErrorCode::UnknownCaller => StatusCode::UNAUTHORIZED,
         ErrorCode::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         // The only errors that an exporter retries.
-        ErrorCode::JournalFull | ErrorCode::LedgerAway | ErrorCode::StaleDirectory => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
+        ErrorCode::Busy
+        | ErrorCode::JournalFull
+        | ErrorCode::LedgerAway
+        | ErrorCode::StaleDirectory => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
     };
 

@@ -10,6 +10,10 @@ pub(crate) const BODY_BYTES_MAX: usize = 24 << 20;
 pub(crate) const SMALL_BYTES_MAX: usize = 64 << 10;
 const SMALL_BUDGET_BYTES: usize = 16 << 20;
 const LARGE_BUDGET_BYTES: usize = 32 << 20;
+/// For decompressed messages, and for the responses that the MCP proxy collects.
+const EXPANDED_BUDGET_BYTES: usize = 96 << 20;
+/// A response cannot be refused, because its call has run. After this wait, it is read without room.
+const RESPONSE_ROOM_TIMEOUT: Duration = Duration::from_secs(30);
 /// Shorter than the packages wait for an answer.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -18,6 +22,14 @@ const ROOM_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct BodyBudget {
     small: FairShare,
     large: FairShare,
+    expanded: FairShare,
+}
+
+/// A caller's part of the budget for what grows after a request was admitted.
+#[derive(Clone, Debug)]
+pub(crate) struct BodyShare {
+    budget: FairShare,
+    caller: String,
 }
 
 /// Whether the budget has room for a body.
@@ -32,6 +44,7 @@ impl Default for BodyBudget {
         Self {
             small: FairShare::new(SMALL_BUDGET_BYTES),
             large: FairShare::new(LARGE_BUDGET_BYTES),
+            expanded: FairShare::new(EXPANDED_BUDGET_BYTES),
         }
     }
 }
@@ -51,5 +64,26 @@ impl BodyBudget {
             None => (BodyRoom::Lacking, None),
             permit => (BodyRoom::Taken, permit),
         }
+    }
+
+    pub(crate) fn share_of(&self, caller: String) -> BodyShare {
+        BodyShare {
+            budget: self.expanded.clone(),
+            caller,
+        }
+    }
+}
+
+impl BodyShare {
+    /// Waits a moment for room for a decompressed message.
+    pub(crate) async fn take_for_message(&self, bytes: usize) -> Option<SharePermit> {
+        self.budget.take(&self.caller, bytes, ROOM_TIMEOUT).await
+    }
+
+    /// Waits for room for the response of an MCP server.
+    pub(crate) async fn take_for_response(&self, bytes: usize) -> Option<SharePermit> {
+        self.budget
+            .take(&self.caller, bytes, RESPONSE_ROOM_TIMEOUT)
+            .await
     }
 }

@@ -40,6 +40,7 @@ pub(super) async fn admit(
         .and_then(|it| usize::try_from(it).ok());
     if length == Some(0) {
         head.extensions.insert(BodyRoom::Taken);
+        head.extensions.insert(relay.bodies.share_of(String::new()));
         return next.run(Request::from_parts(head, body)).await;
     }
 
@@ -75,6 +76,7 @@ pub(super) async fn admit(
     }
 
     head.extensions.insert(room);
+    head.extensions.insert(relay.bodies.share_of(caller));
     let body = Body::from_stream(stream::iter(beginning).chain(chunks));
     let response = next.run(Request::from_parts(head, body)).await;
     drop(permit);

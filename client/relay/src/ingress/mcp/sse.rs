@@ -32,6 +32,11 @@ impl SseParser {
         ended
     }
 
+    /// Returns the bytes that it holds of an event that has not ended.
+    pub(super) fn pending_bytes(&self) -> usize {
+        self.line.len() + self.data.len()
+    }
+
     /// An empty line ends an event.
     fn end_line(&mut self) -> Option<Vec<u8>> {
         let line = std::mem::take(&mut self.line);

@@ -20,7 +20,7 @@ use axum::{
 };
 use futures::{StreamExt as _, stream};
 use proofline_http::{Destination, Roots};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{
     client::{McpClient, STREAMABLE_HTTP},
@@ -28,12 +28,10 @@ use super::{
     ledger::LedgerHandle,
     masking::TokenMask,
     message::{error, refusal_code, salvage_id},
-    outcome::unreadable,
-    sse::SseParser,
+    response_tap::{BodyParser, ResponseTap},
 };
 use crate::{
     config::ServerConfig,
-    fair_share::SharePermit,
     identity::{
         caller::{Caller, RequestOrigin},
         registry::token,
@@ -68,8 +66,6 @@ const HOP_BY_HOP_HEADERS: [&str; 12] = [
 ];
 const REDIRECTS_MAX: usize = 5;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A longer answer passes too, and its outcome is unknown.
-const RESPONSE_BYTES_MAX: usize = 24 << 20;
 
 /// The upstream MCP servers, and the gate that all calls share.
 #[derive(Debug)]
@@ -322,6 +318,8 @@ async fn proxy_request(
         client,
         calls,
         parser: BodyParser::Nothing,
+        share: relay.bodies.share_of(caller.name().to_owned()),
+        room: None,
         mask: token.as_ref().map(TokenMask::new),
         _place: place,
     };
@@ -458,85 +456,6 @@ fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
     forwarded
 }
 
-/// Inspects a response while it streams through. On drop, calls that it did not respond to get the
-/// fallback outcome.
-struct ResponseTap {
-    gate: Arc<CallGate>,
-    client: McpClient,
-    calls: Vec<String>,
-    parser: BodyParser,
-    mask: Option<TokenMask>,
-    _place: Option<SharePermit>,
-    /// The outcome of the calls that the response does not answer.
-    fallback_outcome: Value,
-}
-
-enum BodyParser {
-    Nothing,
-    Whole(Vec<u8>),
-    Events(SseParser),
-}
-
-impl ResponseTap {
-    fn begin(&mut self, answer: &reqwest::Response) {
-        let content_type = answer.headers().get(header::CONTENT_TYPE);
-        let has_type = |kind: &str| {
-            content_type.is_some_and(|value| value.as_bytes().starts_with(kind.as_bytes()))
-        };
-        if has_type("text/event-stream") {
-            self.parser = BodyParser::Events(SseParser::default());
-        } else if has_type("application/json") {
-            self.parser = BodyParser::Whole(Vec::new());
-        }
-
-        if !answer.status().is_success() {
-            self.fallback_outcome =
-                json!({ "status": "failed", "error_type": answer.status().as_u16().to_string() });
-        }
-    }
-
-    /// Takes note that the server, and not the client, has ended the response.
-    fn finish(&mut self, is_whole: bool) {
-        if self.fallback_outcome.get("error_type").is_none() {
-            self.fallback_outcome = if is_whole {
-                unreadable()
-            } else {
-                json!({ "status": "unknown" })
-            };
-        }
-    }
-
-    fn feed(&mut self, bytes: &[u8]) {
-        match &mut self.parser {
-            BodyParser::Whole(seen) if seen.len() < RESPONSE_BYTES_MAX => {
-                seen.extend_from_slice(bytes)
-            }
-            BodyParser::Events(events) => {
-                for message in events.read(bytes) {
-                    self.gate.on_server_message(&self.client, &message);
-                }
-            }
-            BodyParser::Whole(_) | BodyParser::Nothing => {}
-        }
-    }
-}
-
-impl Drop for ResponseTap {
-    fn drop(&mut self) {
-        match &self.parser {
-            BodyParser::Whole(message) => self.gate.on_server_message(&self.client, message),
-            // The client asks for the rest on another connection.
-            BodyParser::Events(events) if events.is_resumable => return,
-            BodyParser::Events(_) | BodyParser::Nothing => {}
-        }
-
-        for call in &self.calls {
-            self.gate
-                .end(&self.client, call, self.fallback_outcome.clone());
-        }
-    }
-}
-
 /// Lets an answer through as it comes, as long as the caller has access.
 fn stream_response(answer: reqwest::Response, tap: ResponseTap, caller: &Caller) -> Response<Body> {
     let status = answer.status();
@@ -554,7 +473,7 @@ fn stream_response(answer: reqwest::Response, tap: ResponseTap, caller: &Caller)
         }
 
         match &chunk {
-            Some(Ok(bytes)) => tap.feed(bytes),
+            Some(Ok(bytes)) => tap.feed(bytes).await,
             ended => tap.finish(ended.is_none()),
         }
         Some((chunk?, (answer, tap)))
