@@ -7,7 +7,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     convert::Infallible,
     sync::Arc,
 };
@@ -146,6 +146,8 @@ struct FoundCalls<'a> {
     /// In an end of the log: no earlier entry was committed after this.
     since_ns: Option<u64>,
     has_cut: bool,
+    /// The sessions whose first entry it has.
+    begun_sessions: HashSet<String>,
 }
 
 impl<'a> FoundCalls<'a> {
@@ -189,6 +191,7 @@ impl<'a> FoundCalls<'a> {
             unserved_logs: Vec::new(),
             since_ns: None,
             has_cut: false,
+            begun_sessions: HashSet::new(),
         };
         let mut children = BTreeMap::<_, BTreeSet<_>>::new();
         let add_links = |entry: &LogEntry| {
@@ -256,6 +259,10 @@ impl<'a> FoundCalls<'a> {
             return Ok(());
         }
 
+        let begun = entry.session.as_ref().filter(|it| it.is_first);
+        self.begun_sessions
+            .extend(begun.map(|it| it.session_id.clone()));
+
         self.has_cut |= has_cut_resources(entry, &self.filter.prefixes);
         self.entries.push(entry, exact)
     }
@@ -267,22 +274,19 @@ impl<'a> FoundCalls<'a> {
     }
 
     /// Returns the sessions that may have further entries of a call. Another reporter may name another
-    /// tool, rule or person, an answer names none of them, and a request may precede the period.
+    /// tool, rule or person, and an answer names none of them. Any part of a call, even its outcome, may
+    /// precede the period.
     fn unfinished_sessions(&mut self) -> Result<BTreeSet<String>> {
         let (start, has_period) = (self.query.start(), self.filter.from_unix_ns.is_some());
         if self.summary.is_none() || (start.is_none() && !has_period) {
             return Ok(BTreeSet::new());
         }
 
-        let has_whole_sessions = matches!(start, None | Some(Dimension::Session));
+        let has_whole_sessions = start == Some(Dimension::Session) && !has_period;
         self.sessions(|attempt| {
-            let may_continue = attempt.first_report().is_some_and(|first| {
-                (has_period && first.is_blocked())
-                    || first.guards_session(&attempt.session).is_some()
-            });
+            let first = attempt.first_report();
             !has_whole_sessions
-                || may_continue
-                || (has_period && attempt.retried_request().is_some())
+                || first.is_some_and(|it| it.guards_session(&attempt.session).is_some())
         })
     }
 
@@ -317,7 +321,7 @@ impl<'a> FoundCalls<'a> {
 
     async fn read_sessions(
         &mut self,
-        sessions: BTreeSet<String>,
+        mut sessions: BTreeSet<String>,
         progress: &impl Fn(),
     ) -> Result<()> {
         let CallQuery {
@@ -326,11 +330,14 @@ impl<'a> FoundCalls<'a> {
             connection,
             ..
         } = self.query;
+        // Without a key, it has every entry of a session that began in what it has read.
+        if self.query.start().is_none() {
+            sessions.retain(|it| !self.begun_sessions.contains(it));
+        }
         if sessions.is_empty() {
             return Ok(());
         }
 
-        let earliest = |from: u64| from.saturating_sub(CallFilter::RETRY_DELAY_MAX_NS);
         let period = self.filter.from_unix_ns;
         // Without a key or an end of the log, it has every entry of the period already.
         let is_period_read = self.query.start().is_none() && self.since_ns.is_none();
@@ -338,7 +345,6 @@ impl<'a> FoundCalls<'a> {
             return Ok(());
         }
         let window = Window {
-            from: period.map(earliest).map(WindowBound::UnixNs),
             to: period.filter(|_| is_period_read).map(WindowBound::UnixNs),
             ..Window::default()
         };

@@ -13,6 +13,8 @@ const STEPS: usize = 900;
 /// Returns the events of a step. Its call may repeat an earlier one, be reported late, or end much later.
 fn events(number: usize, [session, tool, age, delay]: [u8; 4]) -> Vec<(usize, Value)> {
     let tool = ["search", "search", "drop", "refund"][usize::from(tool % 4)];
+    // These sessions have no blocked call, which would make a query read them whole.
+    let tool = if session % 5 < 2 { "search" } else { tool };
     let id = format!("{number:032x}");
     // A call whose collector's clock is ahead happened at its commit.
     let ahead_s = [60, 60, 60, 0, -5_000][usize::from(age % 5)];
@@ -108,18 +110,19 @@ fn check(steps: Vec<[u8; 4]>) {
     }
     assert!(short_reads >= 3, "{short_reads}");
 
-    // A period that begins between a held call and its repeats.
+    // A period that begins between a held call and its repeats, and between an outcome and its intent.
     let whole = table("");
     let rows = whole["calls"].as_array().unwrap();
     let time = |row: &Value| -> u64 { row["happened_unix_ns"].as_str().unwrap().parse().unwrap() };
-    let from = time(&rows[rows.len() / 4]);
-    let period = table(&format!("--from {}", format_rfc3339(from)));
-    let listed = period["calls"].as_array().unwrap();
-    for row in rows.iter().filter(|row| time(row) >= from) {
-        assert!(listed.contains(row), "{row}");
-    }
-    for row in listed {
-        assert!(rows.contains(row), "{row}");
+    for from in [4, 2].map(|part| time(&rows[rows.len() / part])) {
+        let period = table(&format!("--from {}", format_rfc3339(from)));
+        let listed = period["calls"].as_array().unwrap();
+        for row in rows.iter().filter(|row| time(row) >= from) {
+            assert!(listed.contains(row), "{row}");
+        }
+        for row in listed {
+            assert!(rows.contains(row), "{row}");
+        }
     }
 }
 
