@@ -250,7 +250,7 @@ impl OperationError for ProposeError {
     fn kind(&self) -> ErrorKind {
         match self {
             Self::Append(error) => error.kind(),
-            Self::Late(_) | Self::NoLaneFree(_) => ErrorKind::Unreachable,
+            Self::Late(_) | Self::NoLaneFree(_) | Self::AllLanesTaken => ErrorKind::Unreachable,
             Self::NotAnIntent | Self::NoRandomness(_) | Self::NotAllowed | Self::Unreadable(_) => {
                 ErrorKind::Failed
             }

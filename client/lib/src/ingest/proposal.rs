@@ -32,9 +32,15 @@ pub enum ProposeError {
     /// The random number generator failed to produce a salt. Nothing was sent.
     #[error("the system has no random numbers: {0}")]
     NoRandomness(getrandom::Error),
-    /// Every lane is waiting for the ledger, or is in use by another process. Nothing was sent.
+    /// Every lane is waiting for the ledger. Nothing was sent.
     #[error("no lane was free within {} ms", .0.as_millis())]
     NoLaneFree(Duration),
+    /// Every lane has a call that is running, or whose outcome is not reported. Nothing was sent.
+    #[error(
+        "all {} lanes of the collector have a call without an outcome: report those, or use \
+         another collector", super::lane::LANES - 1
+    )]
+    AllLanesTaken,
     /// The proposal timed out. If the ledger later allows the action, the outcome CANCELLED is
     /// reported.
     #[error("no verdict within {} ms", .0.as_millis())]
@@ -66,7 +72,7 @@ impl ProposeError {
     /// Returns whether a retry of the same proposal may get a verdict without intervention.
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::NoLaneFree(_) | Self::Late(_) => true,
+            Self::NoLaneFree(_) | Self::AllLanesTaken | Self::Late(_) => true,
             Self::NotAnIntent | Self::NoRandomness(_) | Self::NotAllowed | Self::Unreadable(_) => {
                 false
             }

@@ -72,7 +72,7 @@ impl Proposer {
     /// Must be called within a Tokio runtime.
     ///
     /// # Errors
-    /// [`ProposeError::NoLaneFree`], or that of a journal.
+    /// [`ProposeError::AllLanesTaken`], or that of a journal.
     pub fn open(
         client: &Client,
         signer: &LaneSigner,
@@ -193,7 +193,7 @@ impl Proposer {
         }
 
         if taken.all().is_empty() {
-            return Err(ProposeError::NoLaneFree(Duration::ZERO));
+            return Err(ProposeError::AllLanesTaken);
         }
 
         let pool = LanePool {

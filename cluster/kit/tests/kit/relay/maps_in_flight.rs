@@ -115,7 +115,7 @@ async fn no_call_is_allowed_under_replaced_maps() {
     let by_command = async |arguments: Value| {
         let line = format!(
             "event propose --session command --agent agent-1 --person you --tool books \
-             --arguments {arguments} --tenant {TENANT} --collector command --key {key}"
+             --arguments {arguments} --tenant {TENANT} --collector command --key {key} -- true"
         );
         expect(&kit.typed("admin", &line), 0, "");
     };
