@@ -64,6 +64,8 @@ pub(crate) struct ScratchBuffers {
     pub(crate) events: EventBuffer,
     pub(crate) facts: Option<Box<v1::Facts>>,
     pub(crate) row: Vec<u8>,
+    /// What recent events have linked to their subjects.
+    pub(crate) recent_links: foldhash::HashSet<Box<[u8]>>,
 }
 
 /// What one apply changes: the ledger's memory, and the rows that it is about to write.

@@ -23,10 +23,15 @@ use crate::model::erasure_scope::session_key;
 use crate::model::subject::Subject;
 use crate::model::target::{server, shown};
 use crate::state::products;
+use crate::state::{ScratchBuffers, Tx};
 use crate::storage::key::{self, RowKey};
 use crate::storage::row::{SessionRow, SpawnsRow, UsesRow};
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
+
+/// How many events' links are remembered, and the longest that are.
+const RECENT_LINKS_MAX: usize = 4_096;
+const RECENT_LINK_BYTES_MAX: usize = 1 << 10;
 
 /// A kind of target and its id, within a tenant.
 type TargetRef = (TargetKind, String);
@@ -44,56 +49,97 @@ pub(crate) fn end(writes: &mut WriteSet<'_>, target: &v1::Target, hold: u64) {
 /// Links each subject of an event's payloads to the event's targets; from apply version 3 on, also
 /// their owners and their session.
 pub(crate) fn link_subjects(
-    writes: &mut WriteSet<'_>,
+    tx: &mut Tx<'_, '_>,
+    event: &v1::Event,
+    agent: &str,
+    inherited_credential: &str,
+) -> Result<(), StoreFault> {
+    let ScratchBuffers {
+        row: keys,
+        recent_links,
+        ..
+    } = &mut tx.ledger.scratch;
+    keys.clear();
+    list_links(
+        keys,
+        event,
+        agent,
+        inherited_credential,
+        tx.ledger.log.version,
+    );
+
+    // No link is ever removed, and most events have those of their session's previous one.
+    if keys.is_empty() || recent_links.contains(keys.as_slice()) {
+        return Ok(());
+    }
+    if recent_links.len() >= RECENT_LINKS_MAX {
+        recent_links.clear();
+    }
+    if keys.len() <= RECENT_LINK_BYTES_MAX {
+        recent_links.insert(keys.as_slice().into());
+    }
+
+    let mut rest = keys.as_slice();
+    while let Some((length, tail)) = rest.split_first_chunk() {
+        let (key, tail) = tail.split_at(usize::from_ne_bytes(*length));
+        if !tx.writes.has(Table::SubjectTies, key)? {
+            tx.writes.put_bytes(Table::SubjectTies, key, []);
+        }
+        rest = tail;
+    }
+    Ok(())
+}
+
+/// Appends the key of each link, after its length.
+fn list_links(
+    keys: &mut Vec<u8>,
     event: &v1::Event,
     agent: &str,
     inherited_credential: &str,
     version: u32,
-) -> Result<(), StoreFault> {
+) {
     // The tenant link makes the subject known even if the event names no other target.
     let of_subject = || {
         direct(event, agent, inherited_credential).chain([(TargetKind::Tenant, Cow::Borrowed(""))])
     };
     for key in Subject::row_keys(event) {
-        link(writes, key, of_subject())?;
+        link(keys, key, of_subject());
     }
 
     if !Feature::OwnerErasure.is_in(version) || event.payloads.is_empty() {
-        return Ok(());
+        return;
     }
     for owner in Subject::owners(event, &event.payloads)
         .iter()
         .take(OWNERS_PER_EVENT_MAX)
     {
-        link(writes, owner.key().into(), of_subject())?;
+        link(keys, owner.key().into(), of_subject());
     }
 
     let Some(session) = &event.session else {
-        return Ok(());
+        return;
     };
     let others =
         direct(event, agent, inherited_credential).filter(|(kind, _)| *kind != TargetKind::Session);
     link(
-        writes,
+        keys,
         session_key(&event.tenant_id, &session.session_id),
         others,
-    )
+    );
 }
 
 fn link<'e>(
-    writes: &mut WriteSet<'_>,
+    keys: &mut Vec<u8>,
     mut key: RowKey,
     targets: impl Iterator<Item = (TargetKind, Cow<'e, str>)>,
-) -> Result<(), StoreFault> {
+) {
     let prefix = key.len();
     for (kind, id) in targets {
         key.truncate(prefix);
         push_named(&mut key, kind, &id);
-        if !writes.has(Table::SubjectTies, &key)? {
-            writes.put_bytes(Table::SubjectTies, key.clone(), Vec::new());
-        }
+        keys.extend_from_slice(&key.len().to_ne_bytes());
+        keys.extend_from_slice(&key);
     }
-    Ok(())
 }
 
 /// Returns whether any event committed to a payload of a subject.

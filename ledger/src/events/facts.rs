@@ -163,9 +163,12 @@ pub(crate) fn observe<'a>(
     // 1. Earlier events of the same call.
     let session_id = event.session.as_ref().map_or("", |it| &it.session_id);
     let session_key = key::scoped(&tenant, session_id);
-    let session_scope = match slot {
-        Some(_) => session::open_scope(&tx.ledger.log, tx.writes, &session_key, 0)?,
-        None => session_key,
+    let (session_scope, counts) = match slot {
+        Some(_) => {
+            let (scope, counts) = session::open_counts(&tx.ledger.log, tx.writes, &session_key, 0)?;
+            (scope, Some(counts))
+        }
+        None => (session_key, None),
     };
 
     let mut intent =
@@ -220,7 +223,7 @@ pub(crate) fn observe<'a>(
     }
 
     // 3. The rows of its session and agent.
-    let mut session = SessionState::open(tx, event, &tenant, agent, slot, now)?;
+    let mut session = SessionState::open(tx, event, &tenant, agent, slot.zip(counts), now)?;
     let mut context = SessionContext::bind(tx, event, &tenant, session.as_mut())?;
     let scope = key::scoped(&tenant, agent);
     let mut agent_counts = None;

@@ -1,5 +1,8 @@
 //! An arena of one table's rows: adding a row needs no allocation of its own, and all rows are
 //! freed at once.
+//!
+//! A lookup costs what it misses in the processor's caches. So a row's header, key and value are
+//! adjacent, and the index has each key's hash, so that it grows without reading a row.
 
 use std::hash::BuildHasher as _;
 
@@ -9,83 +12,118 @@ use hashbrown::hash_table::Entry;
 
 use crate::storage::store::KeyRange;
 
-/// The capacity that a cleared map retains, in bytes.
-const RETAINED_BYTES_MAX: usize = 4 << 20;
+/// A cleared map retains the capacity that it has used, or this many rows and bytes.
+const RETAINED_ROWS: usize = 1 << 14;
+const RETAINED_BYTES: usize = 2 << 20;
+const HEADER_BYTES: usize = 16;
+/// The length of an absent row's value.
+const ABSENT: u32 = u32::MAX;
 
 /// Values by key, in insertion order. A value of `None` marks an absent row.
 #[derive(Clone, Debug, Default)]
 pub struct RowMap {
-    /// Each key, followed by its value. A row that outgrows its capacity moves to the end.
-    bytes: Vec<u8>,
-    rows: Vec<Extent>,
-    index: HashTable<RowId>,
+    arena: Arena,
+    rows: Vec<RowId>,
+    index: HashTable<(KeyHash, RowId)>,
     hasher: RandomState,
     /// Some row has a smaller key than the one before it.
     is_unsorted: bool,
 }
 
-/// Identifies a row until the map is cleared.
+/// Identifies a row until the map is cleared. It is the offset of its header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct RowId(usize);
+pub(crate) struct RowId(u32);
 
-/// The offsets of a row in the arena.
-#[derive(Clone, Copy, Debug)]
-struct Extent {
-    key: usize,
-    value: usize,
-    /// `None` for an absent row.
-    end: Option<usize>,
-    capacity_end: usize,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct KeyHash(u32);
+
+/// Each header, followed by its key and its value. A value that outgrows its capacity moves to the end.
+#[derive(Clone, Debug, Default)]
+struct Arena(Vec<u8>);
+
+/// The words of a header.
+#[derive(Clone, Copy)]
+enum Field {
+    KeyLength,
+    ValueOffset,
+    ValueLength,
+    ValueCapacity,
+}
+
+impl KeyHash {
+    /// The table takes a position from the low bits, and a tag from the high ones.
+    #[inline]
+    fn spread(self) -> u64 {
+        u64::from(self.0) << 32 | u64::from(self.0)
+    }
+}
+
+fn word(number: usize) -> u32 {
+    u32::try_from(number).expect("caches and buffers are emptied long before 4 GiB")
 }
 
 #[allow(
     clippy::indexing_slicing,
-    reason = "extents are made only here, of bytes that are there"
+    reason = "headers are made only here, of bytes that are there"
 )]
-impl Extent {
-    fn append(bytes: &mut Vec<u8>, key: &[u8], value: Option<&[u8]>) -> Self {
-        let begin = bytes.len();
-        bytes.extend_from_slice(key);
-        bytes.extend_from_slice(value.unwrap_or_default());
-        Self {
-            key: begin,
-            value: begin + key.len(),
-            end: value.map(|_| bytes.len()),
-            capacity_end: bytes.len(),
-        }
+impl Arena {
+    fn append(&mut self, key: &[u8], value: Option<&[u8]>) -> RowId {
+        let row_id = RowId(word(self.0.len()));
+        let bytes = value.unwrap_or_default();
+        let header = [
+            word(key.len()),
+            word(self.0.len() + HEADER_BYTES + key.len()),
+            value.map_or(ABSENT, |value| word(value.len())),
+            word(bytes.len()),
+        ];
+
+        self.0
+            .extend_from_slice(header.map(u32::to_ne_bytes).as_flattened());
+        self.0.extend_from_slice(key);
+        self.0.extend_from_slice(bytes);
+        row_id
     }
 
     #[inline]
-    fn key(self, bytes: &[u8]) -> &[u8] {
-        &bytes[self.key..self.value]
+    fn field(&self, row_id: RowId, field: Field) -> usize {
+        let (words, _) = self.0[row_id.0 as usize..][..HEADER_BYTES].as_chunks();
+        u32::from_ne_bytes(words[field as usize]) as usize
+    }
+
+    fn set_field(&mut self, row_id: RowId, field: Field, number: u32) {
+        let (words, _) = self.0[row_id.0 as usize..][..HEADER_BYTES].as_chunks_mut();
+        words[field as usize] = number.to_ne_bytes();
     }
 
     #[inline]
-    fn value(self, bytes: &[u8]) -> Option<&[u8]> {
-        self.end.map(|end| &bytes[self.value..end])
+    fn key(&self, row_id: RowId) -> &[u8] {
+        &self.0[row_id.0 as usize + HEADER_BYTES..][..self.field(row_id, Field::KeyLength)]
     }
 
-    fn set(&mut self, bytes: &mut Vec<u8>, value: Option<&[u8]>) {
+    #[inline]
+    fn value(&self, row_id: RowId) -> Option<&[u8]> {
+        let length = self.field(row_id, Field::ValueLength);
+        (length != ABSENT as usize)
+            .then(|| &self.0[self.field(row_id, Field::ValueOffset)..][..length])
+    }
+
+    fn set(&mut self, row_id: RowId, value: Option<&[u8]>) {
         let new = value.unwrap_or_default();
-        if self.value + new.len() > self.capacity_end {
-            let key = bytes.len();
-            bytes.extend_from_within(self.key..self.value);
-            self.key = key;
-            self.value = bytes.len();
+        if new.len() > self.field(row_id, Field::ValueCapacity) {
             // A row that grew is likely to grow again, so reserve extra capacity.
-            self.capacity_end = self.value + new.len() + new.len() / 2;
-            bytes.resize(self.capacity_end, 0);
+            let capacity = new.len() + new.len() / 2;
+            self.set_field(row_id, Field::ValueOffset, word(self.0.len()));
+            self.set_field(row_id, Field::ValueCapacity, word(capacity));
+            self.0.resize(self.0.len() + capacity, 0);
         }
 
-        bytes[self.value..self.value + new.len()].copy_from_slice(new);
-        self.end = value.map(|value| self.value + value.len());
+        let offset = self.field(row_id, Field::ValueOffset);
+        self.0[offset..][..new.len()].copy_from_slice(new);
+        let length = value.map_or(ABSENT, |value| word(value.len()));
+        self.set_field(row_id, Field::ValueLength, length);
     }
 }
 
-#[allow(
-    clippy::indexing_slicing,
-    reason = "places are made only here, of rows that are there"
-)]
 impl RowMap {
     /// Returns the value under `key`, if the map has the key.
     pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
@@ -99,9 +137,7 @@ impl RowMap {
 
     /// Returns keys and values.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-        self.rows
-            .iter()
-            .map(|row| (row.key(&self.bytes), row.value(&self.bytes)))
+        self.rows.iter().map(|it| (self.key(*it), self.value(*it)))
     }
 
     /// Returns the rows in a range, in insertion order.
@@ -109,23 +145,22 @@ impl RowMap {
         &'a self,
         range: KeyRange<'_>,
     ) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> {
-        let position = |key| self.rows.partition_point(|row| row.key(&self.bytes) < key);
-        let rows = if self.is_unsorted {
-            &self.rows[..]
+        let position = |key| self.rows.partition_point(|it| self.key(*it) < key);
+        let positions = if self.is_unsorted {
+            0..self.rows.len()
         } else {
-            &self.rows[position(range.from)..position(range.to.max(range.from))]
+            position(range.from)..position(range.to.max(range.from))
         };
-        rows.iter()
-            .map(|row| (row.key(&self.bytes), row.value(&self.bytes)))
-            .filter(move |(key, _)| (range.from..range.to).contains(key))
+        let rows = self.rows.get(positions).into_iter().flatten();
+        rows.filter(move |it| (range.from..range.to).contains(&self.key(**it)))
+            .map(|it| (self.key(*it), self.value(*it)))
     }
 
     /// Returns the rows in the order of their keys.
     pub fn sorted(&self) -> Vec<(&[u8], Option<&[u8]>)> {
         let mut rows = Vec::from_iter(self.iter());
         if self.is_unsorted {
-            // This sort exploits the run that each group's rows form.
-            rows.sort_by_key(|(key, _)| *key);
+            rows.sort_unstable_by_key(|(key, _)| *key);
         }
         rows
     }
@@ -137,51 +172,51 @@ impl RowMap {
 
     /// Returns the approximate memory use of the rows.
     pub fn bytes(&self) -> usize {
-        self.bytes.len() + self.rows.len() * (size_of::<Extent>() + 2 * size_of::<RowId>())
+        self.arena.0.len()
+            + self.rows.len() * (size_of::<RowId>() + 2 * size_of::<(KeyHash, RowId)>())
     }
 
     #[inline]
     pub(crate) fn find(&self, key: &[u8]) -> Option<RowId> {
+        if self.index.is_empty() {
+            return None;
+        }
+
+        let hash = self.hash(key);
+        let is_its = |(own, row_id): &(KeyHash, RowId)| *own == hash && self.key(*row_id) == key;
         self.index
-            .find(self.hasher.hash_one(key), |row_id| self.key(*row_id) == key)
-            .copied()
+            .find(hash.spread(), is_its)
+            .map(|(_, row_id)| *row_id)
     }
 
     #[inline]
     pub(crate) fn key(&self, row_id: RowId) -> &[u8] {
-        self.rows[row_id.0].key(&self.bytes)
+        self.arena.key(row_id)
     }
 
     #[inline]
     pub(crate) fn value(&self, row_id: RowId) -> Option<&[u8]> {
-        self.rows[row_id.0].value(&self.bytes)
+        self.arena.value(row_id)
     }
 
     pub(crate) fn set(&mut self, row_id: RowId, value: Option<&[u8]>) {
-        self.rows[row_id.0].set(&mut self.bytes, value);
+        self.arena.set(row_id, value);
     }
 
     pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> RowId {
-        let Self {
-            bytes,
-            rows,
-            index,
-            hasher,
-            ..
-        } = self;
-        let key_at = |row_id: &RowId| rows[row_id.0].key(bytes);
-        match index.entry(
-            hasher.hash_one(key),
-            |row_id| key_at(row_id) == key,
-            |row_id| hasher.hash_one(key_at(row_id)),
-        ) {
+        let (hash, arena) = (self.hash(key), &self.arena);
+        let is_its = |(own, row_id): &(KeyHash, RowId)| *own == hash && arena.key(*row_id) == key;
+        match self
+            .index
+            .entry(hash.spread(), is_its, |(hash, _)| hash.spread())
+        {
             Entry::Occupied(found) => {
-                let row_id = *found.get();
+                let (_, row_id) = *found.get();
                 self.set(row_id, value);
                 row_id
             }
             Entry::Vacant(vacant) => {
-                vacant.insert(RowId(rows.len()));
+                vacant.insert((hash, RowId(word(arena.0.len()))));
                 self.push(key, value)
             }
         }
@@ -189,25 +224,31 @@ impl RowMap {
 
     /// Adds a row without indexing its key.
     pub(crate) fn push(&mut self, key: &[u8], value: Option<&[u8]>) -> RowId {
-        self.is_unsorted = self.is_unsorted
-            || self
-                .rows
-                .last()
-                .is_some_and(|last| key < last.key(&self.bytes));
-        self.rows.push(Extent::append(&mut self.bytes, key, value));
-        RowId(self.rows.len() - 1)
+        self.is_unsorted =
+            self.is_unsorted || self.rows.last().is_some_and(|last| key < self.key(*last));
+        let row_id = self.arena.append(key, value);
+        self.rows.push(row_id);
+        row_id
     }
 
-    /// Removes all rows. Keeps the capacity unless it is unusually large, because released pages
-    /// must be faulted in again.
+    /// Removes all rows. Keeps the capacity that they needed, because released pages must be faulted
+    /// in again.
     pub fn clear(&mut self) {
-        if self.bytes() > RETAINED_BYTES_MAX {
-            *self = Self::default();
-        }
-        self.bytes.clear();
+        let rows = RETAINED_ROWS.max(2 * self.rows.len());
+        let bytes = RETAINED_BYTES.max(2 * self.arena.0.len());
+        self.arena.0.clear();
         self.rows.clear();
         self.index.clear();
         self.is_unsorted = false;
+
+        self.arena.0.shrink_to(bytes);
+        self.rows.shrink_to(rows);
+        self.index.shrink_to(rows, |(hash, _)| hash.spread());
+    }
+
+    #[inline]
+    fn hash(&self, key: &[u8]) -> KeyHash {
+        KeyHash((self.hasher.hash_one(key) >> 32) as u32)
     }
 }
 

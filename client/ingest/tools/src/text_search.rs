@@ -139,14 +139,16 @@ fn spaced_script(letter: char) -> Option<Script> {
 
 /// Finds an account or telephone number that the text groups differently.
 fn mentions_grouped(text: &str, value: &str) -> bool {
+    if value.bytes().filter(u8::is_ascii_digit).count() < GROUPED_BYTES_MIN {
+        return false;
+    }
+
     let is_separator = |letter: char| " -()".contains(letter);
     let bare: String = value
         .chars()
         .filter(|letter| !is_separator(*letter))
         .collect();
-    let is_number =
-        bare.bytes().filter(u8::is_ascii_digit).count() >= GROUPED_BYTES_MIN && bare.len() <= 40;
-    if !is_number
+    if bare.len() > 40
         || !bare
             .trim_start_matches('+')
             .bytes()

@@ -122,7 +122,7 @@ impl<'a> EventContext<'a> {
 
         // Later versions wait for the credential that the event inherits.
         if !Feature::EffectiveIdentities.is_in(version) {
-            holds::link_subjects(tx.writes, event, &self.agent, "", version)?;
+            holds::link_subjects(tx, event, &self.agent, "")?;
         }
         collector_memory::record(
             &mut tx.ledger.sessions,
@@ -174,13 +174,7 @@ impl<'a> EventContext<'a> {
         if Feature::EffectiveIdentities.is_in(tx.ledger.log.version) {
             // The credential that the decision states counts for holds and containments too.
             let inherited = &observed.inherited.credential_id;
-            holds::link_subjects(
-                tx.writes,
-                event,
-                &self.agent,
-                inherited,
-                tx.ledger.log.version,
-            )?;
+            holds::link_subjects(tx, event, &self.agent, inherited)?;
             let may_be_contained = tx.ledger.log.contained > 0 && !event.history;
             if may_be_contained && !inherited.is_empty() {
                 cover.add_credential(tx.writes, &event.tenant_id, inherited)?;

@@ -104,7 +104,8 @@ impl AgentCounters {
 
         counters.expire(writes, 2 * counters.changes.len())?;
         let mut needed = counters.queue.next - counters.queue.oldest;
-        for change in &counters.changes {
+        let may_lack_room = needed + counters.changes.len() as u64 > day_counters_max();
+        for change in counters.changes.iter().filter(|_| may_lack_room) {
             needed += u64::from(!writes.has(Table::Members, &change.key)?);
         }
         counters.lacks_room = needed > day_counters_max();

@@ -35,10 +35,19 @@ pub(super) fn open_scope(
     if !Feature::OrderedSessionRows.is_in(log.version) {
         return Ok(RowKey::from(session));
     }
+    open_counts(log, writes, session, depth).map(|(scope, _)| scope)
+}
 
+/// Like [`open_scope`], and also returns the session's counters.
+pub(super) fn open_counts(
+    log: &Log,
+    writes: &mut WriteSet<'_>,
+    session: &[u8],
+    depth: u8,
+) -> Result<(RowKey, TrackedRow<SessionCounts>), StoreFault> {
     let mut counts = TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, session)?;
     let today = log.now().day();
-    if counts.now.active_day != Some(today) {
+    if Feature::OrderedSessionRows.is_in(log.version) && counts.now.active_day != Some(today) {
         let is_new =
             counts.now == SessionCounts::default() && !writes.has(Table::SessionTraits, session)?;
         if is_new {
@@ -48,7 +57,7 @@ pub(super) fn open_scope(
         counts.write(writes);
     }
 
-    Ok(session_scope::scope_key(session, &counts.now.scope))
+    Ok((session_scope::scope_key(session, &counts.now.scope), counts))
 }
 
 /// A session's rows and its ancestors, nearest first.
@@ -72,10 +81,10 @@ impl SessionState {
         event: &v1::Event,
         tenant: &str,
         agent: &str,
-        slot: Option<Slot>,
+        opened: Option<(Slot, TrackedRow<SessionCounts>)>,
         now: UnixNanos,
     ) -> Result<Option<Self>, StoreFault> {
-        let Some((claim, slot)) = SessionClaim::from_event(event).zip(slot) else {
+        let Some((claim, (slot, counts))) = SessionClaim::from_event(event).zip(opened) else {
             return Ok(None);
         };
 
@@ -83,7 +92,6 @@ impl SessionState {
         let mut known = tx.ledger.sessions.take_traits(slot);
         known.read(tx.writes, tx.writes.find(Table::SessionTraits, &key)?)?;
         let traits = &mut known.traits;
-        let counts = TrackedRow::<SessionCounts>::read(tx.writes, Table::SessionCounts, &key)?;
 
         let had_no_parent = traits.above.is_empty();
         if had_no_parent {

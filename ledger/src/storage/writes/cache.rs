@@ -75,7 +75,7 @@ impl RowCache {
                 .sum::<usize>()
                 > CACHE_BYTES_MAX
         {
-            self.tables.clear();
+            self.tables.iter_mut().for_each(Rows::clear);
             self.complete_from = None;
         }
 
@@ -112,14 +112,9 @@ impl RowCache {
     }
 
     pub(super) fn finish(&mut self) {
-        for Rows { map, written, .. } in
-            self.tables.iter_mut().filter(|rows| rows.written.len() > 1)
-        {
+        for Rows { written, .. } in &mut self.tables {
             written.sort_unstable();
             written.dedup();
-            // In key order, a store's memtable inserts each row next to the previous one. This sort
-            // exploits the runs in which most keys arrive.
-            written.sort_by_key(|row_id| map.key(*row_id));
         }
 
         for (table, rows) in Table::ALL.into_iter().zip(&self.tables) {
@@ -137,6 +132,13 @@ impl RowCache {
 }
 
 impl Rows {
+    fn clear(&mut self) {
+        self.map.clear();
+        self.written.clear();
+        self.decoded.clear();
+        self.decoded_bytes = 0;
+    }
+
     pub(super) fn written(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
         self.written
             .iter()
