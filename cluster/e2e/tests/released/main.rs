@@ -73,6 +73,7 @@ mod programs;
 mod relay;
 mod rules;
 mod stored;
+mod turns;
 mod upgrade;
 
 use std::{
