@@ -102,10 +102,12 @@ impl Report {
     }
 
     /// Returns the exit code of `proofline-verify`: that of the integrity, but 4 for a file that
-    /// is incomplete, or has a figure that is not proven.
+    /// is incomplete, or has a figure that is not proven, or a commit time that is false.
     pub fn exit_code(&self) -> u8 {
         let is_unproven = self.facts.iter().any(|fact| fact.name == UNPROVEN);
-        let is_partial = self.completeness == Completeness::Incomplete || self.figures_unproven;
+        let is_partial = self.completeness == Completeness::Incomplete
+            || self.figures_unproven
+            || self.has_false_time();
         if is_unproven || (is_partial && !self.allows_incomplete) {
             Integrity::Undecided
         } else {
@@ -119,7 +121,7 @@ impl Report {
         self.facts.iter().any(|fact| fact.name == PAYLOAD)
     }
 
-    /// Accepts missing entries and unproven figures, unless the period of an audit is incomplete.
+    /// Accepts missing entries, unproven figures and false times, unless the period of an audit is incomplete.
     pub fn allow_incomplete(&mut self) {
         self.allows_incomplete = true;
     }

@@ -23,6 +23,7 @@ pub(crate) const POLICY: &str = "policy";
 const STRETCHES_MAX: usize = 5;
 
 const UNATTESTED: &str = "nobody outside vouches for the times: they are the operator's claim, and the whole record may have been written just before its export";
+const FALSE_TIME: &str = "so the commit time is false";
 const UNCONFIRMED: &str = "that no root of yours confirms (--timestamp-roots)";
 const LIMIT: &str = "a timestamp or cosignature shows only that entries existed. It excludes neither omissions nor a second history";
 
@@ -59,6 +60,7 @@ pub(super) fn time_facts(entries: Vec<EventRun>, attestations: &Attestations) ->
     suspect.sort_by_key(|stretch| {
         (
             stretch.fault != DatingFault::NotStamped,
+            stretch.fault != DatingFault::DatedAfterStamp,
             std::cmp::Reverse(stretch.distance_ns),
         )
     });
@@ -111,6 +113,12 @@ pub(super) fn witnesses(
 }
 
 impl Report {
+    /// Returns whether a trusted attestation shows that a commit time is false.
+    pub(crate) fn has_false_time(&self) -> bool {
+        let mut facts = self.facts.iter();
+        facts.any(|fact| fact.name == TIME_DOUBT && fact.value.contains(FALSE_TIME))
+    }
+
     /// Makes the exit code 4 unless outsiders whom the reader trusts date every entry in time.
     pub fn require_time(&mut self) {
         let is_doubt = |fact: &Fact| fact.name == TIME_DOUBT && !fact.value.ends_with(UNCONFIRMED);
@@ -199,10 +207,9 @@ fn describe(stretch: &SuspectStretch) -> String {
             "stamped up to {distance} late, so possibly made up or rewritten at any time until \
              {stamped}: {entries}"
         ),
-        DatingFault::DatedAfterStamp => format!(
-            "dated up to {distance} after the stamp of {stamped}, so the commit time is false: \
-             {entries}"
-        ),
+        DatingFault::DatedAfterStamp => {
+            format!("dated up to {distance} after the stamp of {stamped}, {FALSE_TIME}: {entries}")
+        }
         DatingFault::NotStamped => format!("not yet stamped: {entries}"),
     }
 }

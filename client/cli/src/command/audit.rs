@@ -77,7 +77,7 @@ pub(crate) struct AuditArguments {
     /// Replace an existing file
     #[arg(long)]
     force: bool,
-    /// End with exit code 0 even if a figure is not proven
+    /// End with exit code 0 even if a figure is not proven, or a commit time is false
     #[arg(long)]
     allow_incomplete: bool,
     /// Reason for the export: recorded in the log with your identity

@@ -218,14 +218,32 @@ func (j *Journal) ReadContent(name string) ([]byte, error) {
 	return content, unusable(err)
 }
 
-// RemoveContent deletes files of WriteContent. It skips empty names.
+// RemoveContent overwrites and deletes files of WriteContent. It skips empty names.
 func (j *Journal) RemoveContent(names ...string) (err error) {
 	for _, name := range names {
 		if name != "" {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(j.contentDir, name)))
+			path := filepath.Join(j.contentDir, name)
+			err = errors.Join(err, overwrite(path), os.RemoveAll(path))
 		}
 	}
 	return unusable(err)
+}
+
+// overwrite fills a regular file with zeros, so that its content does not stay in free blocks.
+func overwrite(path string) error {
+	info, err := os.Lstat(path)
+	if errors.Is(err, os.ErrNotExist) || err == nil && !info.Mode().IsRegular() {
+		return nil
+	} else if err != nil {
+		return err
+	}
+
+	file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = file.Write(make([]byte, info.Size()))
+	return errors.Join(err, file.Sync(), file.Close())
 }
 
 // restore finds the highest id, and removes the content that a crash left without a record.

@@ -18,7 +18,7 @@ use crate::{
 /// Returns the warnings and notes on a configuration. Creates nothing.
 ///
 /// # Errors
-/// When a tool map, a token key or a file of secret patterns cannot be read, or a certificate has
+/// When a profile, a tool map, a token key or a file of secret patterns cannot be read, or a certificate has
 /// expired.
 pub fn check(config: &Config) -> Result<Vec<String>> {
     let mut notes = Vec::new();
@@ -101,16 +101,14 @@ fn listener_note(config: &Config) -> Result<Option<String>> {
 
 /// An expired certificate is an error: the relay could not reach the ledger.
 fn certificate_note(tenant: &TenantConfig) -> Result<Option<String>> {
-    let tls = match Profile::load(&tenant.profile) {
-        Ok(profile) => profile.tls,
-        // Only a warning: the profile may not be installed yet.
-        Err(error) => {
-            return Ok(Some(format!(
-                "warning: tenant {:?}: the relay cannot start with this profile: {error}.",
+    let tls = Profile::load(&tenant.profile)
+        .with_context(|| {
+            format!(
+                "tenant {:?}: the relay cannot start with this profile",
                 tenant.id
-            )));
-        }
-    };
+            )
+        })?
+        .tls;
     let Some(tls) = tls else { return Ok(None) };
 
     let warning = match OwnCertificate::read(&tls.certificate) {

@@ -266,6 +266,9 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         report_finished(connection, record, content).await;
     }
 
+    let kept_keys = payloads
+        .as_ref()
+        .and_then(|it| ensure_no_key_is_left(it).err());
     let state = failure
         .as_ref()
         .map_or("verified", |_| "extended, but partly UNREADABLE");
@@ -345,6 +348,9 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         );
         return Ok(output.with_error(error).with_exit(Exit::Undecided));
     }
+    if let Some(error) = kept_keys {
+        return Ok(output.with_error(error).with_exit(Exit::Undecided));
+    }
     if let Some(index) = first_later_entry {
         let error = anyhow::Error::from(EntryError::later_release()).context(format!(
             "the backup has the exact bytes of every entry, but entry {index} is not fully checked"
@@ -422,19 +428,6 @@ async fn update_payloads(
              be their only copy: a restore of all logs with --payload-keys brings them back"
         );
     }
-    if unconfirmed > 0 {
-        errln!(
-            "warning: the nodes call {unconfirmed} payloads erased or expired, which the backup's \
-             entries do not confirm, so no key of theirs was destroyed. If the next run says so \
-             too, check the clocks and the nodes"
-        );
-    }
-    if of_lost_entries > 0 {
-        errln!(
-            "warning: {of_lost_entries} payloads are kept whose entries the ledger lost. No erasure \
-             or retention reaches them: destroy them with --destroy-lost-payloads"
-        );
-    }
 
     Ok(PayloadBackupResult {
         added: added.into(),
@@ -448,6 +441,23 @@ async fn update_payloads(
         reread_bytes: reread_bytes.into(),
         read_segment_bytes: read_segment_bytes.into(),
     })
+}
+
+/// Fails if the backup can still open a payload that the ledger has erased, or no longer knows.
+fn ensure_no_key_is_left(payloads: &PayloadBackupResult) -> Result<()> {
+    let (unconfirmed, lost) = (payloads.unconfirmed.0, payloads.of_lost_entries.0);
+    ensure!(
+        unconfirmed == 0,
+        "the nodes call {unconfirmed} payloads erased or expired, which the backup's entries do not \
+         confirm, so no key of theirs was destroyed. If the next run says so too, check the clocks and \
+         the nodes"
+    );
+    ensure!(
+        lost == 0,
+        "{lost} payloads are kept whose entries the ledger lost. No erasure or retention reaches them: \
+         destroy them with --destroy-lost-payloads"
+    );
+    Ok(())
 }
 
 /// Fails if a node has ever stored a payload, or if too few nodes answer to rule that out.

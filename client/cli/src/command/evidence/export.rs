@@ -72,7 +72,8 @@ pub(crate) struct EvidenceArguments {
     /// Also write a file without entries, which proves that there are none
     #[arg(long)]
     pub(crate) empty_is_fine: bool,
-    /// End with exit code 0 even if the file is incomplete, or a figure is not proven
+    /// End with exit code 0 even if the file is incomplete, a figure is not proven, or a commit time
+    /// is false
     #[arg(long)]
     pub(crate) allow_incomplete: bool,
     /// Checkpoint that the reader has: the file then also proves that the log has only grown since

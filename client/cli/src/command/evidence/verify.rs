@@ -48,8 +48,8 @@ pub(crate) struct VerifyArguments {
     /// End with exit code 4 unless each file is proven to hold every entry within its scope
     #[arg(long)]
     pub(crate) require_complete: bool,
-    /// End with exit code 0 even if entries are missing, or a figure is not proven. An audit pack with
-    /// an incomplete period still gives 4
+    /// End with exit code 0 even if entries are missing, a figure is not proven, or a commit time is
+    /// false. An audit pack with an incomplete period still gives 4
     #[arg(long, conflicts_with = "require_complete")]
     pub(crate) allow_incomplete: bool,
 }

@@ -211,7 +211,7 @@ async fn removed_caller_loses_access_despite_errors() {
 }
 
 #[test]
-fn check_warns_of_a_missing_token_and_a_missing_profile() {
+fn check_fails_on_a_missing_profile_and_warns_of_a_missing_token() {
     let directory = tempfile::tempdir().unwrap();
     let config = directory.path().join("relay.toml");
     let text = "data_dir = 'data'\n\
@@ -220,10 +220,24 @@ fn check_warns_of_a_missing_token_and_a_missing_profile() {
                 subjects = ['00u1']\ntoken_file = 'absent.token'\n";
     std::fs::write(&config, text).unwrap();
 
-    let mut check = program("proofline-relay");
-    let output = check.args(["check", "--config"]).arg(config).output();
-    let said = String::from_utf8(output.unwrap().stderr).unwrap();
-    for warning in ["cannot start with this profile", "\"support\" is disabled"] {
-        assert!(said.contains(warning), "{said}");
-    }
+    let check = || {
+        let mut command = program("proofline-relay");
+        command
+            .args(["check", "--config"])
+            .arg(&config)
+            .output()
+            .unwrap()
+    };
+    proofline_kit::expect(&check(), 1, "cannot start with this profile");
+
+    let plan = proofline_cluster::Plan::create(
+        &directory.path().join("ledger"),
+        1,
+        proofline_cluster::Tls::Mutual,
+    )
+    .unwrap();
+    let text = text.replace("absent.toml", plan.profile("admin").to_str().unwrap());
+    std::fs::write(&config, text).unwrap();
+    let said = String::from_utf8(check().stderr).unwrap();
+    assert!(said.contains("\"support\" is disabled"), "{said}");
 }

@@ -24,7 +24,11 @@ async fn store_three(world: &World, gateway: &mut Collector, session: &str) {
 
 /// Runs the backup, and returns how many payloads are destroyed, missing, and of lost entries.
 fn nightly(world: &World, option: &str) -> [u64; 3] {
-    let report = backup(world, &format!(" --payloads --keys keys{option}"), 0);
+    nightly_with_exit(world, option, 0)
+}
+
+fn nightly_with_exit(world: &World, option: &str, code: i32) -> [u64; 3] {
+    let report = backup(world, &format!(" --payloads --keys keys{option}"), code);
     ["destroyed", "missing", "of_lost_entries"].map(|name| {
         let count = report["payloads"][name].as_str();
         count.unwrap_or_else(|| panic!("{report}")).parse().unwrap()
@@ -121,8 +125,8 @@ async fn payloads_of_lost_entries_go_only_on_request() {
     nightly(&world, "");
 
     restore(&mut world, "yesterday --payload-keys keys").await;
-    assert_eq!(nightly(&world, ""), [0, 0, 3]);
-    assert_eq!(nightly(&world, ""), [0, 0, 3]);
+    assert_eq!(nightly_with_exit(&world, "", 4), [0, 0, 3]);
+    assert_eq!(nightly_with_exit(&world, "", 4), [0, 0, 3]);
     assert_eq!(nightly(&world, " --destroy-lost-payloads"), [3, 0, 0]);
     assert_restorable(&world, 3);
 }
@@ -142,7 +146,7 @@ async fn older_copy_continues_with_newer_keys() {
     fs::rename(world.path("yesterday"), world.path("backup")).unwrap();
     restore(&mut world, "backup --payload-keys keys").await;
     for _ in 0..2 {
-        assert_eq!(nightly(&world, ""), [0, 0, 3]);
+        assert_eq!(nightly_with_exit(&world, "", 4), [0, 0, 3]);
         let check = world.typed("auditor", "cluster backup backup --check --keys keys");
         expect(&check, 0, "VERIFIED");
     }

@@ -62,8 +62,8 @@ impl Stamped {
         self.kit.ingest(0, "gateway").append(batch).await.unwrap();
     }
 
-    /// Exports a pack of all time, and returns what it says about times.
-    fn times(&self) -> Vec<String> {
+    /// Exports a pack of all time, and returns its path.
+    fn export(&self) -> String {
         self.kit.json_for_tenant(&[
             "audit",
             "--from",
@@ -72,6 +72,12 @@ impl Stamped {
             "--out",
             &self.kit.path("pack.zip"),
         ]);
+        self.kit.path("pack.zip")
+    }
+
+    /// Returns what a pack of all time says about times.
+    fn times(&self) -> Vec<String> {
+        self.export();
         self.times_of("pack.zip", &self.authority)
     }
 
@@ -210,8 +216,16 @@ async fn suspect_stretches_are_named() {
     stamped.kit.publish();
     stamped.append().await;
 
+    let roots = stamped.authority.path("root.pem");
+    let pack = stamped.export();
+    let verify = format!(
+        "evidence verify {pack} --timestamp-roots {}",
+        roots.display()
+    );
+    expect(&stamped.kit.typed("auditor", &verify), 4, "");
+
     assert_says(
-        &stamped.times(),
+        &stamped.times_of("pack.zip --allow-incomplete", &stamped.authority),
         &[
             "every stamped entry existed no later than 32 hours after",
             "not yet stamped: entr",
