@@ -12,7 +12,7 @@ export ROCKSDB_STATIC = 1
 # Packages, benchmarks and suites under load link a fully optimised RocksDB. Packages and most benchmarks also link jemalloc.
 UNDER_LOAD := faults jepsen jepsen-long kills object-storage succession
 bench bench-apply bench-compare bench-console bench-core bench-go bench-index bench-sweep $(UNDER_LOAD): ROCKSDB = $(CACHE)/rocksdb/optimised
-export JEMALLOC := --features proofline-node/jemalloc,proofline-relay/jemalloc
+export JEMALLOC := --features proofline/jemalloc,proofline-node/jemalloc,proofline-relay/jemalloc
 # `make dist` names the one that its own toolchain compiles.
 PACKAGE_ROCKSDB := optimised
 package: ROCKSDB = $(CACHE)/rocksdb/$(PACKAGE_ROCKSDB)

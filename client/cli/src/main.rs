@@ -10,6 +10,11 @@ const VERSION: &str = match option_env!("PROOFLINE_VERSION") {
     None => env!("CARGO_PKG_VERSION"),
 };
 
+/// A long table of calls spent two fifths of its time in the C library's allocator.
+#[cfg(feature = "jemalloc")]
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 fn main() -> ExitCode {
     proofline::main(VERSION)
 }
