@@ -9,7 +9,7 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::Result;
 use clap::Args;
-use proofline_apply_bench::BATCH_EVENTS;
+use proofline_apply_bench::{BATCH_EVENTS, call};
 use proofline_cluster::Binaries;
 
 use self::system::{GrowingLedger, GrowingTable, PeerKind, PeerStore, Usage};
@@ -20,6 +20,7 @@ use crate::{
 
 const STRETCHES: u64 = 10;
 const LISTING_ROUNDS: usize = 5;
+const VERDICTS_PER_STRETCH: u64 = 300;
 const SESSION_FILTERS: [&str; 4] = [
     "--verdict deny",
     "--resource file:///srv/app/00007.toml",
@@ -94,9 +95,11 @@ impl VariedLoad {
         }
 
         self.grow(&mut ledgers, peers, tables).await?;
-        list_sessions(&ledgers).await?;
-        for ledger in &ledgers {
+        time_reads(&ledgers).await?;
+        time_verdicts(&mut ledgers, self.entries).await?;
+        for ledger in &mut ledgers {
             ledger.print_peaks()?;
+            println!("its restart took {:.1?}", ledger.restart().await?);
         }
 
         ledgers.truncate(1);
@@ -154,9 +157,19 @@ impl VariedLoad {
 }
 
 /// Times whole commands, each build's against its own cluster.
-async fn list_sessions(ledgers: &[GrowingLedger]) -> Result<()> {
-    for filter in SESSION_FILTERS {
-        let line = format!("proofline session list --tenant acme {filter}");
+async fn time_reads(ledgers: &[GrowingLedger]) -> Result<()> {
+    let [first, _] = call(0, 0);
+    let listings = SESSION_FILTERS.map(|filter| format!("session list {filter}"));
+    let proofs = [
+        format!(
+            "evidence prove --session {} --position 0 --out proof --force",
+            first.session_id()
+        ),
+        "log query --resource file:///srv/app/00007.toml".to_owned(),
+    ];
+
+    for line in listings.into_iter().chain(proofs) {
+        let line = format!("proofline {line} --tenant acme");
         let mut times: Vec<_> = ledgers
             .iter()
             .map(|ledger| (ledger, LatencySamples::new()))
@@ -171,6 +184,27 @@ async fn list_sessions(ledgers: &[GrowingLedger]) -> Result<()> {
         for (ledger, samples) in times {
             println!("{:>8.0} ms  {}", samples.p50_ms(), ledger.meter.name);
         }
+    }
+    Ok(())
+}
+
+/// Times further calls of the load, one at a time.
+async fn time_verdicts(ledgers: &mut [GrowingLedger], entries: u64) -> Result<()> {
+    let mut times = Vec::from_iter(ledgers.iter_mut().map(|it| (it, LatencySamples::new())));
+    for stretch in 0..STRETCHES {
+        // The load has used fewer numbers, since a call has two entries.
+        let first = entries + stretch * VERDICTS_PER_STRETCH;
+        for (ledger, samples) in &mut times {
+            for number in first..first + VERDICTS_PER_STRETCH {
+                samples.add(ledger.time_verdict(number).await?, 1);
+            }
+        }
+    }
+
+    println!("\na verdict's p50 and p99");
+    for (ledger, samples) in times {
+        let (median, tail) = (samples.p50_ms(), samples.p99_ms());
+        println!("{median:>8.2} ms {tail:>8.2} ms  {}", ledger.meter.name);
     }
     Ok(())
 }

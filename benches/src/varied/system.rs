@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use proofline_apply_bench::{BATCH_EVENTS, batch};
+use proofline_apply_bench::{BATCH_EVENTS, batch, call};
 use proofline_client::{Client, VolatileLane};
 use proofline_cluster::{Binaries, Tls};
 use proofline_proto::v1;
@@ -204,6 +204,36 @@ impl GrowingLedger {
         let began = Instant::now();
         CommandRunner(self.running.cluster.plan.root.clone())
             .run_with(&self.build, command)
+            .await?;
+        Ok(began.elapsed())
+    }
+
+    /// Returns how long the verdict on a call took, and then reports its outcome.
+    pub(super) async fn time_verdict(&mut self, number: u64) -> Result<Duration> {
+        let (client, lane) = &mut self.lane;
+        let [intent, outcome] = call(number, clock::now_unix_ns()).map(|it| it.encode_to_vec());
+
+        let batch = Some(lane.sign(vec![intent.into()])?);
+        let began = Instant::now();
+        client
+            .ingest_api()
+            .propose(v1::ProposeRequest { batch })
+            .await?;
+        let took = began.elapsed();
+
+        let batch = Some(lane.sign(vec![outcome.into()])?);
+        client
+            .ingest_api()
+            .append(v1::AppendRequest { batch })
+            .await?;
+        Ok(took)
+    }
+
+    /// Returns the time from stopping the nodes until a verified query.
+    pub(super) async fn restart(&mut self) -> Result<Duration> {
+        let began = Instant::now();
+        self.running.restart_as(&self.build).await?;
+        self.time("proofline log query --tenant acme --resource file:///srv/app/00007.toml")
             .await?;
         Ok(began.elapsed())
     }
