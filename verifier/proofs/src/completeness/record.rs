@@ -11,6 +11,7 @@ mod log;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use proofline_proto::logs;
 use proofline_proto::v1::{self, Dimension, EntryKind};
@@ -81,8 +82,8 @@ pub struct RecordProof {
     pub population: u64,
     /// The position in the population, and the index, of each sampled action.
     pub sample: Vec<(u64, EntryIndex)>,
-    /// What it proves beyond its query.
-    pub context: RecordContext,
+    /// What it proves beyond its query. Clones share it, because it grows with the period.
+    pub context: Arc<RecordContext>,
 }
 
 /// Verifies a record page by page, over the logs in their order.
@@ -213,7 +214,7 @@ impl<'a> RecordVerifier<'a> {
         }
 
         let (context, coverage) = self.context(&proof, &period, newest)?;
-        proof.context = context;
+        proof.context = Arc::new(context);
         if let Some(sample) = sample {
             self.draw(&mut proof, sample, &strata)?;
         }

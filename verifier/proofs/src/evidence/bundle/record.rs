@@ -6,6 +6,7 @@ use prost::bytes::Bytes;
 use super::entries::{EntryVerifier, PageError};
 use super::lists::{self, PageBasis};
 use super::logs::{ProvenLog, readable};
+use super::manifest::ManifestMember;
 use super::members::{BundleMembers, MemberError, REPORT_MEMBER, SCOPE};
 use crate::check::{CheckName, Checklist, NotProven};
 use crate::completeness::RelationCoverage;
@@ -163,8 +164,12 @@ impl ProvenRecord<'_> {
                     ("entries", manifest.entries, entries),
                 ]);
 
+                // Every member was checked against the manifest, so no table is unpacked again.
                 for (name, content) in members {
-                    if self.members.read(&name)?.as_deref() != Some(content.as_bytes()) {
+                    if !manifest
+                        .members
+                        .contains(&ManifestMember::new(&name, content.as_bytes()))
+                    {
                         return Err(MemberError::NotRebuilt(name));
                     }
                     compared.push(name);
