@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use axum::{Router, http::header::CONTENT_TYPE, routing::post};
+use futures::future::try_join_all;
 use proofline_cluster::{Binaries, TENANT, Tls};
 use prost::bytes::Bytes;
 use serde_json::json;
@@ -19,6 +20,7 @@ use crate::{
 
 /// The rows in a result, and the number of calls.
 const SIZES: [(u64, u32); 4] = [(8, 1_000), (80, 1_000), (8_000, 30), (80_000, 5)];
+const CALLS_AT_ONCE: u32 = 32;
 
 pub(super) async fn measure(bench: &BenchOptions) -> Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -46,12 +48,9 @@ pub(super) async fn measure(bench: &BenchOptions) -> Result<()> {
         let mut times = LatencySamples::new();
         let before = total_processor_time(&[relay.process.id()])?;
         for number in 0..calls {
-            let params = json!({ "name": "export", "arguments": { "page": number } });
-            let call =
-                json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params });
             let began = Instant::now();
             let passed = connection
-                .exchange(&format!("/mcp/shop-{rows}"), call.to_string().into())
+                .exchange(&format!("/mcp/shop-{rows}"), request(number))
                 .await?;
             times.add(began.elapsed(), 1);
             ensure!(
@@ -70,6 +69,27 @@ pub(super) async fn measure(bench: &BenchOptions) -> Result<()> {
             peak_mib(relay.process.id())?
         );
     }
+
+    let [.., (rows, _)] = SIZES;
+    let call = async |number: u32| {
+        let mut connection = RelayConnection::open(relay.address, &relay.token).await?;
+        let path = format!("/mcp/shop-{rows}");
+        connection.exchange(&path, request(number)).await.map(drop)
+    };
+    let began = Instant::now();
+    try_join_all((0..CALLS_AT_ONCE).map(call)).await?;
+    println!(
+        "  {CALLS_AT_ONCE} of the largest at once: {:.1?}, {} MiB",
+        began.elapsed(),
+        peak_mib(relay.process.id())?
+    );
+
     server.abort();
     Ok(())
+}
+
+fn request(page: u32) -> Bytes {
+    let params = json!({ "name": "export", "arguments": { "page": page } });
+    let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params });
+    call.to_string().into()
 }

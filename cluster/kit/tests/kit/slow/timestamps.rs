@@ -229,8 +229,8 @@ async fn suspect_stretches_are_named() {
         &[
             "every stamped entry existed no later than 32 hours after",
             "not yet stamped: entr",
-            "stamped up to 1 d 7 h late, so possibly made up",
             "so the commit time is false",
+            "stamped up to 1 d 7 h late, so possibly made up",
             "omissions",
         ],
     );
