@@ -212,7 +212,7 @@ pub const BUGS: [PlantedBug; 23] = [
         "map-forgets-stored-lists",
         "after a start a stored list of the key map begins again when it grows",
         "rolling-restart",
-        40,
+        20,
         &[P::Agreement],
     ),
 ];
