@@ -103,6 +103,9 @@ spec:
               value: /var/lib/proofline-console/identity/profile.toml
             - name: PROOFLINE_INDEX_DIR
               value: /var/lib/proofline-console/index
+            # Large exports are spooled, and /var/tmp is read-only.
+            - name: TMPDIR
+              value: /tmp
           ports:
             - { name: https, containerPort: 8443 }
           # It listens once the ledger and the identity provider have answered.

@@ -71,6 +71,8 @@ spec:
         {{- include "proofline.env" . | nindent 8 }}
         - { name: PROOFLINE_PROFILE, value: /var/lib/proofline/console/profile.toml }
         - { name: PROOFLINE_INDEX_DIR, value: /var/lib/proofline/index }
+        # Large exports are spooled, and /var/tmp is read-only.
+        - { name: TMPDIR, value: /tmp }
       ports:
         - { name: https, containerPort: 8443 }
       # It listens once the ledger and the identity provider have answered.
