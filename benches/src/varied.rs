@@ -20,7 +20,7 @@ use crate::{
 
 const STRETCHES: u64 = 10;
 const LISTING_ROUNDS: usize = 5;
-const VERDICTS_PER_STRETCH: u64 = 300;
+const VERDICTS_PER_STRETCH: u64 = 1_000;
 const SESSION_FILTERS: [&str; 4] = [
     "--verdict deny",
     "--resource file:///srv/app/00007.toml",
@@ -198,6 +198,7 @@ async fn time_verdicts(ledgers: &mut [GrowingLedger], entries: u64) -> Result<()
             for number in first..first + VERDICTS_PER_STRETCH {
                 samples.add(ledger.time_verdict(number).await?, 1);
             }
+            ledger.settle().await?;
         }
     }
 

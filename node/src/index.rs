@@ -47,13 +47,15 @@ use crate::{
         published::LatestCheckpoint,
         replica::{Progress, StateAt},
     },
-    schedule::{Round, Schedule},
+    schedule::{Cadence, Round, Schedule},
     storage::state::{StateStore, StoreError},
 };
 
-/// Retry interval for a commitment that appends or queries wait for: the last of a log, and the
-/// first of the next.
+/// Retry interval for a commitment that appends or queries wait for: the last of a log, the first
+/// of the next, and the first of a leader.
 const URGENT_RETRY_INTERVAL: Duration = Duration::from_millis(30);
+/// How long a new leader retries like that. It may have nothing to commit to.
+const TAKEOVER_WINDOW: Duration = Duration::from_secs(1);
 /// State digests kept for comparison with commitments.
 const STATES_MAX: usize = 8_192;
 
@@ -189,6 +191,7 @@ impl Indexer {
 
     async fn work(mut self, shutdown: CancellationToken) -> Result<(), IndexerError> {
         let mut round: Option<Round> = None;
+        let mut takeover: Option<(Instant, TreeSize)> = None;
         let mut states = KnownStates::default();
         states.push(head(&self.state)?);
         let Some(mut work) = self.open(&shutdown).await? else {
@@ -212,6 +215,15 @@ impl Indexer {
 
             // A round includes the step that follows its tick.
             drop(round.take());
+
+            // Queries have been waiting since the last leader stopped.
+            takeover = (*self.leadership.borrow_and_update() == Leadership::Here)
+                .then(|| takeover.unwrap_or((Instant::now(), seen.committed)));
+            let is_new_leader = self.schedule.cadence() == Cadence::Periodic
+                && takeover.is_some_and(|(began, committed)| {
+                    committed == seen.committed && began.elapsed() < TAKEOVER_WINDOW
+                });
+
             let news = async |progress: &mut watch::Receiver<Progress>| {
                 progress
                     .wait_for(|now| {
@@ -227,7 +239,8 @@ impl Indexer {
                     round = Some(due);
                     IndexerWakeup::Tick
                 }
-                () = tokio::time::sleep(URGENT_RETRY_INTERVAL), if is_urgent(&seen) => IndexerWakeup::Tick,
+                () = tokio::time::sleep(URGENT_RETRY_INTERVAL), if is_new_leader || is_urgent(&seen) => IndexerWakeup::Tick,
+                Ok(()) = self.leadership.changed() => IndexerWakeup::News,
                 Some(question) = self.check_requests.recv() => IndexerWakeup::Asked(question),
                 changed = news(&mut self.progress) => if changed.is_err() { return Ok(()) } else { IndexerWakeup::News },
                 changed = self.published.changed() => if changed.is_err() { return Ok(()) } else { IndexerWakeup::News },

@@ -32,6 +32,7 @@ use crate::{
 /// A turn ends when the servers use less than a fifth of a core for so long.
 const QUIET: Duration = Duration::from_millis(500);
 const QUIET_WITHIN: Duration = Duration::from_secs(60);
+const QUERY: &str = "proofline log query --tenant acme --resource file:///srv/app/00007.toml";
 
 /// What a system has used since its servers started.
 #[derive(Clone, Copy, Default)]
@@ -99,16 +100,7 @@ impl Meter {
         elapsed: Duration,
         processes: &[u32],
     ) -> Result<Usage> {
-        let until = Instant::now() + QUIET_WITHIN;
-        let mut processor_time = total_processor_time(processes)?;
-        while Instant::now() < until {
-            tokio::time::sleep(QUIET).await;
-            let before = std::mem::replace(&mut processor_time, total_processor_time(processes)?);
-            if processor_time.saturating_sub(before) < QUIET / 5 {
-                break;
-            }
-        }
-
+        let processor_time = wait_until_quiet(processes).await?;
         Ok(Usage {
             events: self.total.events + (batches.end - batches.start) * BATCH_EVENTS,
             elapsed: self.total.elapsed + elapsed,
@@ -125,6 +117,20 @@ impl Meter {
     pub(super) fn print_total(&self) {
         self.total.print_since(Usage::default(), &self.name);
     }
+}
+
+/// Returns the processor time that the processes have used by then.
+async fn wait_until_quiet(processes: &[u32]) -> Result<Duration> {
+    let until = Instant::now() + QUIET_WITHIN;
+    let mut processor_time = total_processor_time(processes)?;
+    while Instant::now() < until {
+        tokio::time::sleep(QUIET).await;
+        let before = std::mem::replace(&mut processor_time, total_processor_time(processes)?);
+        if processor_time.saturating_sub(before) < QUIET / 5 {
+            break;
+        }
+    }
+    Ok(processor_time)
 }
 
 /// A cluster with the shipped rules in force, and one lane into it.
@@ -229,12 +235,17 @@ impl GrowingLedger {
         Ok(took)
     }
 
+    /// Waits for a commitment and for the background work, which must not slow another's turn.
+    pub(super) async fn settle(&self) -> Result<()> {
+        self.time(QUERY).await?;
+        wait_until_quiet(&self.running.processes()).await.map(drop)
+    }
+
     /// Returns the time from stopping the nodes until a verified query.
     pub(super) async fn restart(&mut self) -> Result<Duration> {
         let began = Instant::now();
         self.running.restart_as(&self.build).await?;
-        self.time("proofline log query --tenant acme --resource file:///srv/app/00007.toml")
-            .await?;
+        self.time(QUERY).await?;
         Ok(began.elapsed())
     }
 

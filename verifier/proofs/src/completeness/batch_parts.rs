@@ -1,6 +1,8 @@
 //! Verifies the events of a page against the batches that their collectors signed.
 
 use std::collections::BTreeMap;
+use std::num::NonZero;
+use std::{panic, thread};
 
 use proofline_proto::v1;
 use thiserror::Error;
@@ -14,6 +16,9 @@ use crate::hash::{ContentHash, TreeHash};
 use crate::signed::{SignedError, verify_statement};
 use crate::tree::{expect_root, parse_hash, parse_path};
 use crate::trust::VerifiedCheckpoint;
+
+/// Fewer signatures are not worth a thread.
+const SIGNATURES_PER_THREAD_MIN: usize = 16;
 
 /// Identifies a batch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -147,19 +152,49 @@ pub(super) fn verify<'a>(
     if page.unsigned {
         check_unsigned(statements.values().map(|proof| proof.statement), checkpoint)?;
     } else {
-        for (batch_id, proof) in &statements {
-            verify_statement(checkpoint.origin.as_str(), proof.statement).map_err(|source| {
-                BatchPartError::Signature {
-                    place: batch_id.to_string(),
-                    source,
-                }
-            })?;
-        }
+        let signed = Vec::from_iter(statements.values().map(|proof| proof.statement));
+        verify_signatures(checkpoint.origin.as_str(), &signed)?;
     }
 
     statements.iter().try_for_each(|(batch_id, proof)| {
         let events = batches.get(batch_id).map(Vec::as_slice).unwrap_or_default();
         verify_events(batch_id, proof, events)
+    })
+}
+
+/// Signatures are most of a page's cost, so each processor checks a share. The error is that of the
+/// first bad one.
+fn verify_signatures(
+    origin: &str,
+    statements: &[&v1::BatchStatement],
+) -> Result<(), BatchPartError> {
+    let verify_share = |share: &[&v1::BatchStatement]| {
+        share.iter().try_for_each(|statement| {
+            verify_statement(origin, statement)
+                .map(drop)
+                .map_err(|source| BatchPartError::Signature {
+                    place: batch_id_of_statement(statement).to_string(),
+                    source,
+                })
+        })
+    };
+
+    // A browser has no threads, and reports no processors.
+    let processors = thread::available_parallelism().map_or(1, NonZero::get);
+    let share_size = SIGNATURES_PER_THREAD_MIN.max(statements.len().div_ceil(processors));
+    let (own, rest) = statements.split_at(share_size.min(statements.len()));
+    if rest.is_empty() {
+        return verify_share(own);
+    }
+
+    thread::scope(|scope| {
+        let shares = rest.chunks(share_size);
+        let threads = Vec::from_iter(shares.map(|share| scope.spawn(|| verify_share(share))));
+        verify_share(own)?;
+        threads.into_iter().try_for_each(|it| {
+            it.join()
+                .unwrap_or_else(|cause| panic::resume_unwind(cause))
+        })
     })
 }
 

@@ -10,7 +10,7 @@ use crate::completeness::key::EntryKey;
 use crate::entry::LogEntry;
 
 /// The outcomes of a session's calls share a key for each run of this many positions in it.
-const POSITION_BLOCK: u64 = 64;
+const POSITION_BLOCK: u64 = 16;
 /// For calls without a stated position, the run is of the log's entries.
 const OUTCOME_BLOCK: u64 = 256;
 
