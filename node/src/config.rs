@@ -141,6 +141,20 @@ enum ReadFor {
 }
 
 impl Config {
+    /// Names the optional settings that it has, and that only the leader acts on.
+    pub fn shared_settings(&self) -> Vec<String> {
+        let settings = [
+            ("[[witnesses]]", !self.witnesses.is_empty()),
+            (
+                "[[timestamps.authorities]]",
+                !self.timestamps.authorities.is_empty(),
+            ),
+            ("outlets.issuer", self.outlets.issuer.is_some()),
+        ];
+        let present = settings.into_iter().filter(|(_, is_set)| *is_set);
+        present.map(|(name, _)| name.to_owned()).collect()
+    }
+
     /// Returns this node's slice of the election timeout.
     pub fn election_slice(&self) -> ElectionSlice {
         let nodes = NonZeroU64::new(self.members.len() as u64).unwrap_or(NonZeroU64::MIN);

@@ -113,6 +113,8 @@ pub struct NodeContext {
     pub log_keys: LogKeys,
     /// The external witnesses.
     pub witnesses: Arc<Witnesses>,
+    /// See [`crate::config::Config::shared_settings`].
+    pub shared_settings: Arc<[String]>,
     /// How far this node has prepared for the end of the log.
     pub preparation: watch::Sender<SuccessorPreparation>,
     /// Signs the records of who reads evidence.

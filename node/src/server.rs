@@ -305,6 +305,7 @@ impl Node {
             index_updates,
             log_keys,
             witnesses: Arc::new(witnesses),
+            shared_settings: config.shared_settings().into(),
             preparation: watch::Sender::default(),
             founders: config.genesis.nodes.as_slice().into(),
             node_key: Arc::new(config.node_key.clone()),

@@ -85,13 +85,16 @@ async fn fetch(
     loop {
         for member in &others {
             let reason = match request_keys(config, secure, member).await {
-                Ok(keys) => match store_keys(config, path.to_owned(), keys).await {
+                Ok(keys) => match store_keys(config, path.to_owned(), member, keys).await {
                     Ok(key) => {
                         tracing::info!(from = member.name, file = %path.display(), "received the log key and the outlet keys");
                         return Ok(key);
                     }
                     // A local error: trying the next member would not fix it.
-                    Err(error @ SharedKeysError::File { .. }) => return Err(error),
+                    Err(
+                        error @ (SharedKeysError::File { .. }
+                        | SharedKeysError::MissingSettings { .. }),
+                    ) => return Err(error),
                     Err(error) => error.to_string(),
                 },
                 Err(reason) => reason,
@@ -131,8 +134,18 @@ async fn request_keys(
 async fn store_keys(
     config: &Config,
     log_key: PathBuf,
-    keys: GetSharedKeysResponse,
+    member: &MemberEntry,
+    mut keys: GetSharedKeysResponse,
 ) -> Result<Option<SigningKey>, SharedKeysError> {
+    let own = config.shared_settings();
+    keys.settings.retain(|name| !own.contains(name));
+    if !keys.settings.is_empty() {
+        return Err(SharedKeysError::MissingSettings {
+            member: member.name.clone(),
+            settings: keys.settings.join(" and "),
+        });
+    }
+
     let public_key = config.genesis.log_public_key.clone();
     let outlet_keys = config.outlets.keys.clone();
     let path = log_key.clone();

@@ -49,6 +49,17 @@ pub enum SharedKeysError {
     /// The other node has another log key than the genesis names.
     #[error("the other node's log key is not the one in the genesis")]
     OtherLogKey,
+    /// As the leader, this node would stop doing what the others do.
+    #[error(
+        "the configuration of {member} has {settings}, and this node's has not. Copy those \
+         settings, and start this node again"
+    )]
+    MissingSettings {
+        /// The other node.
+        member: String,
+        /// Their names.
+        settings: String,
+    },
     /// A file name could escape the directory.
     #[error("the other node sent an invalid file name: {0:?}")]
     Name(String),
@@ -170,6 +181,7 @@ pub(crate) fn own(
             .map(|der| der.as_bytes().to_vec())
             .unwrap_or_default(),
         outlet_keys: files,
+        settings: Vec::new(),
     })
 }
 

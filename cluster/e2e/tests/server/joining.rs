@@ -117,3 +117,34 @@ async fn nodes_without_log_key_report_it_and_can_stop() {
         world.cluster.stop(place).await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn node_does_not_join_without_the_settings_of_a_member() {
+    let mut world = World::plan_of(2, Tls::Mutual);
+    let plan = world.plan();
+    let [log_key, _] = apart(plan, &plan.nodes[1]);
+    let configs = [0, 1].map(|place| plan.config(&plan.nodes[place]));
+    let add_issuer = |config: &PathBuf| {
+        let text = fs::read_to_string(config).unwrap();
+        let issuer = "[outlets]\nissuer = 'https://ledger.example/'\n";
+        fs::write(config, text.replace("[outlets]\n", issuer)).unwrap();
+    };
+
+    add_issuer(&configs[0]);
+    for place in 0..2 {
+        world
+            .cluster
+            .initialise(world.node(place), &["--bootstrap"])
+            .unwrap();
+        world.cluster.start(place).unwrap();
+    }
+    world
+        .logged(1, "has outlets.issuer, and this node's has not")
+        .await;
+    assert!(!log_key.exists());
+
+    world.cluster.kill(1).unwrap();
+    add_issuer(&configs[1]);
+    world.cluster.start(1).unwrap();
+    world.logged(1, "serving").await;
+}

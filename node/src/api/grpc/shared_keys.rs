@@ -64,6 +64,9 @@ impl NodeContext {
             node,
             "gave the log key and the outlet keys to a registered node"
         );
-        Ok(keys)
+        Ok(GetSharedKeysResponse {
+            settings: self.shared_settings.to_vec(),
+            ..keys
+        })
     }
 }
