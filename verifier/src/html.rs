@@ -124,18 +124,25 @@ impl HtmlReport {
             Source::Whole(file) => proofline_proofs::internal::DatedProof::proof_in(file).into(),
             Source::Zip(_) => file,
         });
-        self.articles
-            .push(match (report.integrity(), &contents.audit) {
-                (Integrity::Verified, Some(audit)) => {
-                    content.audit_article(name, &report, audit, payloads.as_ref())
-                }
-                (Integrity::Verified, None) => {
-                    content.article(name, &report, &contents, payloads.as_ref())
-                }
-                (Integrity::Undecided | Integrity::ProvenWrong, _) => {
-                    unverified::article(name, &report)
-                }
-            });
+        let article = match (report.integrity(), &contents.audit) {
+            (Integrity::Verified, Some(audit)) => {
+                content.audit_article(name, &report, audit, payloads.as_ref())
+            }
+            (Integrity::Verified, None) => {
+                content.article(name, &report, &contents, payloads.as_ref())
+            }
+            (Integrity::Undecided | Integrity::ProvenWrong, _) => {
+                unverified::article(name, &report)
+            }
+        };
+
+        // The article has read the payloads again, and would show those that failed as absent.
+        if let Some(reason) = file.failure() {
+            let report = Report::unreadable(reason.to_owned());
+            self.refuse(name, &report);
+            return (report, Contents::default());
+        }
+        self.articles.push(article);
         (report, contents)
     }
 
