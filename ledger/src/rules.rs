@@ -334,6 +334,11 @@ impl RuleSet {
             .filter(|rule| rule.stops() && rule.mode == Mode::Observe)
     }
 
+    /// Returns whether the rules are meant to stop nothing yet.
+    pub fn only_observes(&self) -> bool {
+        self.observing_rules().next().is_some() && !self.enforces_any()
+    }
+
     /// Says how many rules only observe; `None` if none does.
     pub fn observing_notice(&self) -> Option<String> {
         let stopping = self.stopping_rules().count();

@@ -1,6 +1,7 @@
 //! The built-in findings that say how a decision came about. Clients act on them.
 
-use crate::v1::{Decision, Finding, FindingKind, Verdict};
+use crate::UNREADABLE_TAG;
+use crate::v1::{ActionIntent, Decision, Finding, FindingKind, Verdict};
 
 /// On a held intent: its agent asks its own user, and no approval was requested.
 pub const AWAITS_CONFIRMATION: &str = "built-in/awaits-confirmation";
@@ -18,6 +19,8 @@ pub const PAID_ABOVE_AUTHORIZATION: &str = "built-in/paid-above-authorization";
 pub const RECORDS_UNKNOWN: &str = "built-in/records-unknown";
 /// On an outcome: the ledger does not know its intent, or no longer does.
 pub const UNMATCHED_OUTCOME: &str = "built-in/unmatched-outcome";
+/// On a denied intent: its tool map cannot read an amount or a resource, and nobody has approved it.
+pub const UNREADABLE_CALL: &str = "built-in/unreadable-call";
 /// On a report: it names another person, agent or parent than its session has, and counts for nothing
 /// there.
 pub const SESSION_MISMATCH: &str = "built-in/session-mismatch";
@@ -29,6 +32,15 @@ pub fn is_among(id: &str, findings: &[Finding]) -> bool {
     findings
         .iter()
         .any(|finding| finding.kind() == FindingKind::BuiltIn && finding.rule_id == id)
+}
+
+/// Returns whether an intent that the rules have allowed must still be refused: it is unreadable,
+/// and no person has approved it. Rules that do not know the tag would otherwise let it through.
+/// From apply version 7, the ledger denies it itself.
+pub fn needs_refusal(intent: &ActionIntent, findings: &[Finding]) -> bool {
+    let mut tags = intent.resources.iter().flat_map(|resource| &resource.tags);
+    let is_approval = |finding: &Finding| finding.kind() == FindingKind::Approved;
+    tags.any(|tag| tag == UNREADABLE_TAG) && !findings.iter().any(is_approval)
 }
 
 impl Decision {

@@ -197,6 +197,8 @@ features! {
     7 => {
         /// A rule can name a group of approvers, and how many of them it needs.
         ApproverGroups,
+        /// An approver has a subject under each pseudonym key of the tenant, or cannot approve.
+        ApproverPseudonyms,
         /// A containment covers the sessions that a hand-off began, those below one that was too deep,
         /// and an instance under its product's name.
         ContainmentFollowsWork,
@@ -227,6 +229,8 @@ features! {
         TenantExceptions,
         /// Facts say that a purpose is not declared, and that records could not be counted.
         UnknownFacts,
+        /// A call that its tool map cannot read is denied, unless a person has approved it.
+        UnreadableCalls,
         /// Audit packs have layout 6, in which a call and its repeats are one row.
         WholeCallTables,
         /// An outcome can pack further accesses, and a cut names the scheme of what it leaves out.

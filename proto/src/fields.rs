@@ -63,6 +63,7 @@ mod tests {
         };
         let fields = Fields::from_action(&Action::RegisterOperator(v1::RegisterOperator {
             operator: Some(operator),
+            ..Default::default()
         }));
 
         let listed: Vec<_> = fields

@@ -68,6 +68,16 @@ impl v1::ValueOrigin {
 }
 
 /// The resource of an access which says that its outcome's records could not be counted.
+/// Returns whether a subject has the form that the privacy filter gives an address.
+pub fn is_pseudonym(subject: &str) -> bool {
+    subject
+        .strip_prefix("p-")
+        .is_some_and(|rest| rest.len() == 24 && rest.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
+/// The tag of a resource that stands for a value which a tool map cannot read.
+pub const UNREADABLE_TAG: &str = "unreadable";
+
 pub const UNKNOWN_RECORDS: &str = "unreadable:records";
 
 impl v1::ActionOutcome {

@@ -230,8 +230,8 @@ reasons! {
     ///
     /// Code: PERMISSION_DENIED. Retry: no: another person must.
     ApproverIsRequester = "APPROVER_IS_REQUESTER",
-    /// The operator has no registered subject, so the ledger cannot tell whether the agent is their
-    /// own.
+    /// The operator has no registered subject, or none under one of the tenant's pseudonym keys. So
+    /// the ledger cannot tell whether the agent is their own.
     ///
     /// Code: PERMISSION_DENIED. Retry: later: after `proofline access operator register` with
     /// `--person`, which takes two registrars.

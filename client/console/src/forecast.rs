@@ -73,9 +73,7 @@ fn outlet_effect(
 fn effect(signal: &v1::Signal, form: v1::SubjectForm) -> Html {
     let target = signal.target.clone().unwrap_or_default();
     let person = &signal.principal_subject;
-    let is_pseudonym = person
-        .strip_prefix("p-")
-        .is_some_and(|rest| rest.len() == 24 && rest.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    let is_pseudonym = proofline_proto::is_pseudonym(person);
 
     html! {
         "The identity provider will "

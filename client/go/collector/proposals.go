@@ -167,7 +167,7 @@ func (c *Collector) propose(ctx context.Context, d *draft) (*Decision, error) {
 	record.IsProposal = true
 	receipt, err := first(c.submit(ctx, record, d.payloads))
 
-	// Rules that do not know the tag of an unreadable call let it through.
+	// Before apply version 7, the ledger may allow an unreadable call.
 	var unreadable string
 	isAllowed := receipt != nil && receipt.hasVerdict(pb.Verdict_VERDICT_ALLOW)
 	if isAllowed && err == nil && d.unreadable != "" && !slices.ContainsFunc(receipt.Response.Findings, isApproval) {
@@ -181,6 +181,8 @@ func (c *Collector) propose(ctx context.Context, d *draft) (*Decision, error) {
 		if err != nil {
 			err = errors.Join(err, c.abandonAll(record))
 		}
+	} else {
+		unreadable = d.unreadable
 	}
 	if err != nil {
 		return nil, err

@@ -10,7 +10,7 @@ pub use proofline_filter::{KeyError, KeyFile, KeyReport, Spellings, TenantKeys, 
 use proofline_filter::{NameError, TenantFilter};
 pub use proofline_privacy::{
     EventFilter, PatternError, PseudonymKey, REDACTION_MARK, Redactor, addresses, has_address,
-    key_digests,
+    has_pseudonym, key_digests,
 };
 use proofline_proto::v1;
 use thiserror::Error;

@@ -19,7 +19,7 @@ use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::model::targets::digest;
 
 pub use self::{
-    command::{operator_subject, passkey_subjects, private_action, targets},
+    command::{operator_registration, operator_subject, passkey_subjects, private_action, targets},
     issuers::{Namesake, other_issuers, try_other_issuers},
     key_list::{had_several_sets, key_list, lacking_keys},
     resolve::{MatchMode, ResolvedName, resolve, split_person},

@@ -1,5 +1,15 @@
 //! Pseudonyms: keyed hashes of names. Without the key, nobody can test a guess.
 
+/// Returns whether a text has the pseudonym of an address or of a home directory's user.
+pub fn has_pseudonym(text: &str) -> bool {
+    let has = |prefix: &str, digits: usize| {
+        text.split(prefix)
+            .skip(1)
+            .any(|rest| rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= digits)
+    };
+    has("p-", 24) || has(crate::home::PSEUDONYM_PREFIX, 12)
+}
+
 /// A key of pseudonyms.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PseudonymKey([u8; 32]);

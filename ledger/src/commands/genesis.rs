@@ -129,7 +129,7 @@ pub(crate) fn write(writes: &mut WriteSet<'_>, genesis: &v1::Genesis) {
     for operator in &genesis.operators {
         let row = OperatorRow {
             key: Some(operator.clone()),
-            revoked_at: None,
+            ..OperatorRow::default()
         };
         writes.put(Table::Operators, key::text(&operator.operator_id), &row);
     }

@@ -28,7 +28,7 @@ use crate::storage::writes::WriteSet;
 commands! { |tx, context|
     [2 Registrar from 3]
     RegisterPasskey(request) of NoTenant, changes Passkeys(&request.operator_id) =>
-        register(tx.writes, request);
+        register(tx.writes, request, super::pseudonym_keys::registered_at(tx.ledger, context.index));
     [2 Registrar from 3]
     RevokePasskey(request) of NoTenant, changes Passkeys(&request.operator_id) =>
         revoke(tx.writes, request, context.index);
@@ -134,6 +134,16 @@ pub(crate) fn subjects(
         .collect())
 }
 
+/// Returns the last entry that enrolled an operator for a tenant, or 0 if that is not known.
+pub(crate) fn enrolled_at(
+    writes: &WriteSet<'_>,
+    operator: &str,
+    tenant: &str,
+) -> Result<u64, StoreFault> {
+    let row = read_passkeys(writes, operator)?;
+    Ok(row.enrolled_at.get(tenant).copied().unwrap_or(0))
+}
+
 /// Revokes all passkeys of an operator with entry `index`, and returns whether there were any.
 pub(crate) fn revoke_all(
     writes: &mut WriteSet<'_>,
@@ -149,6 +159,7 @@ pub(crate) fn revoke_all(
             &PasskeysRow {
                 passkeys: Vec::new(),
                 revoked_at: index.0,
+                enrolled_at: Default::default(),
                 ..row
             },
         );
@@ -165,7 +176,11 @@ pub(crate) fn all(writes: &WriteSet<'_>) -> Result<Vec<v1::RegisterPasskey>, Sto
     Ok(found)
 }
 
-fn register(writes: &mut WriteSet<'_>, request: &v1::RegisterPasskey) -> Result<(), ApplyError> {
+fn register(
+    writes: &mut WriteSet<'_>,
+    request: &v1::RegisterPasskey,
+    registered_at: u64,
+) -> Result<(), ApplyError> {
     let operator = &request.operator_id;
     let passkey = check_registration(request)?;
 
@@ -178,8 +193,13 @@ fn register(writes: &mut WriteSet<'_>, request: &v1::RegisterPasskey) -> Result<
     }
 
     // Enrolling a credential id again replaces its registration.
-    let mut passkeys = read_passkeys(writes, operator)?.passkeys;
-    passkeys.retain(|registration| credential_id(registration) != passkey.credential_id);
+    let PasskeysRow {
+        mut passkeys,
+        mut enrolled_at,
+        ..
+    } = read_passkeys(writes, operator)?;
+    let is_same = |it: &mut v1::RegisterPasskey| credential_id(it) == passkey.credential_id;
+    let is_replacement = passkeys.extract_if(.., is_same).count() > 0;
     // Revoking one of two credential ids would leave the key in force.
     if passkeys
         .iter()
@@ -204,6 +224,14 @@ fn register(writes: &mut WriteSet<'_>, request: &v1::RegisterPasskey) -> Result<
         .into());
     }
 
+    // The credential's former tenants may be left to an older passkey.
+    let is_enrolled = |tenant: &String| request.tenants.iter().any(|it| it.tenant_id == *tenant);
+    enrolled_at.retain(|tenant, _| !is_replacement || is_enrolled(tenant));
+    if registered_at != 0 {
+        let tenants = request.tenants.iter();
+        enrolled_at.extend(tenants.map(|it| (it.tenant_id.clone(), registered_at)));
+    }
+
     writes.put_bytes(Table::Operators, owner, operator.as_bytes());
     writes.put(
         Table::Operators,
@@ -212,6 +240,7 @@ fn register(writes: &mut WriteSet<'_>, request: &v1::RegisterPasskey) -> Result<
             operator_id: operator.clone(),
             passkeys,
             revoked_at: 0,
+            enrolled_at,
         },
     );
     Ok(())
@@ -282,6 +311,7 @@ fn revoke(
     };
 
     row.passkeys.remove(position);
+    row.enrolled_at.clear();
     row.revoked_at = if row.passkeys.is_empty() { index.0 } else { 0 };
     writes.put(Table::Operators, key::passkeys(&request.operator_id), &row);
     Ok(())

@@ -3,7 +3,7 @@
 //! Invariant: a key that an event names is listed and not retired afterwards, or the list says that
 //! it has overflowed. So whoever has every listed key can compute every pseudonym of an address.
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::{check_reason, commands};
@@ -12,6 +12,7 @@ use crate::limits::PSEUDONYM_KEYS_MAX;
 use crate::model::apply_error::ApplyError;
 use crate::model::event::is_identifier;
 use crate::model::refusal::Refusal;
+use crate::state::Ledger;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
 use crate::storage::{row, sets};
@@ -60,6 +61,26 @@ pub(crate) fn record_use(
     list.overflowed |= !add(&mut list, fingerprint, &collector.collector_id, index);
     writes.put(Table::Members, key, &list);
     Ok(has_others)
+}
+
+/// Returns what to remember of an approver's registration in entry `index`, for [`is_rotated_since`].
+pub(crate) fn registered_at(ledger: &Ledger, index: EntryIndex) -> u64 {
+    if Feature::ApproverPseudonyms.is_in(ledger.log.version) {
+        index.0
+    } else {
+        0
+    }
+}
+
+/// Returns whether a person may have a pseudonym that nobody could compute at that entry.
+pub(crate) fn is_rotated_since(
+    writes: &WriteSet<'_>,
+    tenant: &str,
+    index: u64,
+) -> Result<bool, StoreFault> {
+    let key = sets::pseudonym_keys(tenant);
+    let list: v1::PseudonymKeyList = writes.read(Table::Members, &key)?.unwrap_or_default();
+    Ok(list.keys.len() > 1 && list.in_use().any(|it| it.index > index))
 }
 
 fn change(

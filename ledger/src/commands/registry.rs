@@ -4,10 +4,12 @@ use proofline_proto::{feature::Feature, v1};
 
 use crate::commands::owner::Owner::{self, NoTenant, Tenant};
 use crate::commands::passkeys;
+use crate::commands::pseudonym_keys::registered_at;
 use crate::commands::spec::check_groups;
 use crate::commands::spec::{check_reason, commands};
 use crate::commands::token_keys;
 use crate::ids::{EntryIndex, UnixNanos};
+use crate::limits::PSEUDONYM_KEYS_MAX;
 use crate::limits::{REASON_BYTES_MAX, SIGNER_ID_BYTES_MAX};
 use crate::model::apply_error::ApplyError;
 use crate::model::event::{is_identifier, is_key_name};
@@ -18,11 +20,12 @@ use crate::storage::row::{AgentRow, CollectorRow, NodeRow, OperatorRow, ServerRo
 use crate::storage::scan;
 use crate::storage::store::{Store, StoreFault, Table};
 use crate::storage::writes::WriteSet;
+use proofline_proto::is_pseudonym;
 
 commands! { |tx, context|
     // Commands that change who holds authority require two signers.
     [2 Registrar from 1] RegisterOperator(request) of NoTenant, changes Operators =>
-        register_operator(tx.writes, request.operator.as_ref());
+        register_operator(tx.writes, request, registered_at(tx.ledger, context.index));
     [2 Registrar from 1] RevokeOperator(request) of NoTenant, changes Operators =>
         revoke_operator(tx.writes, &request.operator_id, context.index);
     [2 Registrar from 1] RegisterNode(request) of NoTenant, changes Nodes =>
@@ -317,9 +320,16 @@ fn register_server(
 
 fn register_operator(
     writes: &mut WriteSet<'_>,
-    operator_key: Option<&v1::OperatorKey>,
+    request: &v1::RegisterOperator,
+    registered_at: u64,
 ) -> Result<(), ApplyError> {
-    let Some(operator_key) = operator_key.filter(|operator_key| {
+    let others = &request.other_subjects;
+    if others.len() > PSEUDONYM_KEYS_MAX || !others.iter().all(|it| is_pseudonym(it)) {
+        return Err(
+            Refusal::Malformed("an operator's other subjects are at most 256 pseudonyms").into(),
+        );
+    }
+    let Some(operator_key) = request.operator.as_ref().filter(|operator_key| {
         is_identifier(&operator_key.operator_id)
             && operator_key.operator_id.len() <= SIGNER_ID_BYTES_MAX
             && !(operator_key.roles.is_empty() && operator_key.groups.is_empty())
@@ -358,6 +368,8 @@ fn register_operator(
         &OperatorRow {
             key: Some(operator_key.clone()),
             revoked_at: None,
+            other_subjects: request.other_subjects.clone(),
+            registered_at,
         },
     );
     Ok(())

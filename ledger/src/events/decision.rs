@@ -7,7 +7,8 @@
 //! 2. for a repeated report of a call, the decision on its first report, if that still applies;
 //! 3. the rules that fire on the event's facts and that no exception waives, with their containments;
 //! 4. the approval that those rules require, which is requested, consumed, or left to a
-//!    confirmation in the agent.
+//!    confirmation in the agent;
+//! 5. the denial of an unreadable call that nobody has approved.
 //!
 //! An intent that the tool maps have not read, or that contradicts its session, starts without a
 //! verdict, so it ends without ALLOW.
@@ -18,7 +19,7 @@ use crate::state::Tx;
 use proofline_proto::built_in::{
     AWAITS_CONFIRMATION, CONFIRMED_IN_AGENT, CONFIRMED_WITH_PASSKEY, NOT_READ_BY_TOOL_MAPS,
     OTHER_TENANT_KEYS, PAID_ABOVE_AUTHORIZATION, RECORDS_UNKNOWN, SELF_TEST, SESSION_MISMATCH,
-    UNMATCHED_OUTCOME,
+    UNMATCHED_OUTCOME, UNREADABLE_CALL, needs_refusal,
 };
 use proofline_proto::{feature::Feature, risk::EXCEPTION_PREFIX, v1};
 use v1::{AgentState, ContainmentAction, FindingKind, TargetKind, Verdict};
@@ -95,6 +96,9 @@ pub(crate) fn decide(
             None
         }
     };
+    if first.is_none() || can_be_stopped {
+        builder.deny_unreadable(tx.ledger);
+    }
     builder.bound_findings(tx.ledger.log.version);
     if is_self_test(event) {
         builder.close_self_test();
@@ -265,6 +269,23 @@ impl DecisionBuilder<'_> {
         };
         let repeated: Vec<_> = earlier.findings.iter().filter(is_new).cloned().collect();
         self.findings.extend(repeated);
+    }
+
+    /// Denies a call that the rules allow without having seen one of its amounts or resources,
+    /// unless they are meant to stop nothing yet.
+    fn deny_unreadable(&mut self, ledger: &Ledger) {
+        let Some(v1::event::Body::ActionIntent(intent)) = &self.event.body else {
+            return;
+        };
+
+        if Feature::UnreadableCalls.is_in(ledger.log.version)
+            && self.verdict == Verdict::Allow
+            && needs_refusal(intent, &self.findings)
+            && !is_unasked(self.event)
+            && !ledger.rules.as_ref().is_some_and(|it| it.only_observes())
+        {
+            self.deny(UNREADABLE_CALL, 0);
+        }
     }
 
     /// Sorts the findings by rule. If they exceed the limit per entry, keeps those that an
@@ -615,6 +636,7 @@ fn is_always_kept(finding: &v1::Finding) -> bool {
         UNMATCHED_OUTCOME,
         NOT_READ_BY_TOOL_MAPS,
         SESSION_MISMATCH,
+        UNREADABLE_CALL,
         AWAITS_CONFIRMATION,
         CONFIRMED_IN_AGENT,
         CONFIRMED_WITH_PASSKEY,

@@ -1,6 +1,6 @@
 //! The findings with which the ledger denies an event by itself.
 
-use proofline_proto::built_in::SELF_TEST;
+use proofline_proto::built_in::{SELF_TEST, UNREADABLE_CALL};
 
 pub(super) const AGENT_DECOMMISSIONED: &str = "built-in/agent-decommissioned";
 pub(super) const AGENT_SUSPENDED: &str = "built-in/agent-suspended";
@@ -8,11 +8,12 @@ pub(super) const CONTAINED: &str = "built-in/contained";
 pub(super) const RECOVERY_UNCONFIRMED: &str = "built-in/recovery-unconfirmed";
 pub(super) const LINEAGE_TOO_WIDE: &str = "built-in/lineage-too-wide";
 
-pub(crate) const BUILT_IN_DENIALS: [&str; 6] = [
+pub(crate) const BUILT_IN_DENIALS: [&str; 7] = [
     AGENT_DECOMMISSIONED,
     AGENT_SUSPENDED,
     CONTAINED,
     RECOVERY_UNCONFIRMED,
     LINEAGE_TOO_WIDE,
     SELF_TEST,
+    UNREADABLE_CALL,
 ];

@@ -246,6 +246,15 @@ pub enum Refusal {
         /// The signer.
         operator: String,
     },
+    /// Events may name an approver by a pseudonym that their registration lacks.
+    #[error(
+        "operator {operator:?} may not approve until they are registered again with their address \
+         and the tenant's pseudonym keys, because the agent could be acting for them"
+    )]
+    ApproverSubjectOutdated {
+        /// The signer.
+        operator: String,
+    },
     /// A hold blocks the erasure. The request is recorded.
     #[error(
         "hold {hold} covers payloads of the subject: nothing was erased, and entry {recorded} \

@@ -213,6 +213,7 @@ impl Rehearsal {
             };
             self.govern(Action::RegisterOperator(v1::RegisterOperator {
                 operator: Some(operator),
+                ..Default::default()
             }))?;
         }
         Ok(())

@@ -289,6 +289,7 @@ pub fn operators(
         let OperatorRow {
             key: operator,
             revoked_at,
+            ..
         } = decode(Table::Operators, &row.key, &row.value)?;
         found.insert(
             row.key,
@@ -305,6 +306,7 @@ pub fn operators(
             operator_id,
             passkeys,
             revoked_at,
+            ..
         } = decode(Table::Operators, &row.key, &row.value)?;
         let summary = found.entry(key::text(&operator_id).to_vec()).or_default();
         // A revoked key does not hide the passkeys that were enrolled after it.

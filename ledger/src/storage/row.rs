@@ -160,6 +160,11 @@ pub(crate) struct OperatorRow {
     pub(crate) key: Option<v1::OperatorKey>,
     #[prost(uint64, optional, tag = "2")]
     pub(crate) revoked_at: Option<u64>,
+    #[prost(string, repeated, tag = "3")]
+    pub(crate) other_subjects: Vec<String>,
+    /// From apply version 7: the entry of its registration.
+    #[prost(uint64, tag = "4")]
+    pub(crate) registered_at: u64,
 }
 
 /// A row of [`Table::Operators`]: the passkeys of one person. They are apart from the signing keys,
@@ -174,6 +179,9 @@ pub(crate) struct PasskeysRow {
     /// The entry that revoked the last one; 0 while there is one.
     #[prost(uint64, tag = "3")]
     pub(crate) revoked_at: u64,
+    /// From apply version 7: by tenant, the last entry that enrolled one, since any was revoked.
+    #[prost(btree_map = "string, uint64", tag = "4")]
+    pub(crate) enrolled_at: std::collections::BTreeMap<String, u64>,
 }
 
 /// A row of [`Table::Nodes`].

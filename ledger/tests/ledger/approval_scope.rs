@@ -107,7 +107,10 @@ impl PackedWorld {
         // It is registered already from the second approval on.
         drop(self.world.command(
             &[ALICE, BOB],
-            Action::RegisterOperator(v1::RegisterOperator { operator: key }),
+            Action::RegisterOperator(v1::RegisterOperator {
+                operator: key,
+                ..Default::default()
+            }),
         ));
         self.world
             .command(&[("ann", 77)], Action::ResolveApproval(approval))

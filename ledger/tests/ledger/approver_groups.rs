@@ -43,7 +43,10 @@ fn registration((id, seed, subject, group): Member) -> Action {
         subject: subject.to_owned(),
         groups: Vec::from_iter((!is_responder).then(|| group.to_owned())),
     });
-    Action::RegisterOperator(v1::RegisterOperator { operator })
+    Action::RegisterOperator(v1::RegisterOperator {
+        operator,
+        ..Default::default()
+    })
 }
 
 fn claim((id, _, subject, group): Member) -> v1::Approver {

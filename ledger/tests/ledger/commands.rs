@@ -12,6 +12,7 @@ fn register_operator(name: &str, seed: u8) -> Action {
             roles: vec![v1::OperatorRole::Registrar.into()],
             ..Default::default()
         }),
+        ..Default::default()
     })
 }
 

@@ -403,6 +403,7 @@ fn self_or_unrequested_approval_is_refused() {
             &[ALICE, BOB],
             Action::RegisterOperator(v1::RegisterOperator {
                 operator: Some(operator),
+                ..Default::default()
             }),
         )
         .unwrap();

@@ -10,6 +10,7 @@
 
 mod approval_scope;
 mod approver_groups;
+mod approver_pseudonyms;
 mod bounded_state;
 mod bundles;
 mod canonical;

@@ -2,7 +2,7 @@
 
 use proofline_proto::{
     UNKNOWN_RECORDS,
-    built_in::RECORDS_UNKNOWN,
+    built_in::{RECORDS_UNKNOWN, UNREADABLE_CALL, is_among},
     v1::{self, OutcomeStatus, Verdict, command::Action, event::Body},
 };
 
@@ -116,5 +116,42 @@ fn uncounted_records_hold_that_tool_under_a_limit() {
         );
         assert_eq!(ask("s", 3, "note").verdict(), Verdict::Allow);
         assert_eq!(ask("other", 4, "search").verdict(), Verdict::Allow);
+    }
+}
+
+#[test]
+fn unreadable_call_is_denied_unless_it_is_held_or_rules_only_observe() {
+    let other = rule("other", "deny", "context.tool == \"drop\"");
+    let observing = format!("@mode(\"observe\") {other}");
+    let holding = rule("hold", "require_approval", "context.tool == \"pay\"");
+    let cases = [
+        (7, None, Verdict::Deny),
+        (7, Some(&other), Verdict::Deny),
+        (7, Some(&holding), Verdict::RequireApproval),
+        (7, Some(&observing), Verdict::Allow),
+        (6, Some(&other), Verdict::Allow),
+    ];
+    for (version, rules, verdict) in cases {
+        let (mut world, mut collector) = World::under(version);
+        if let Some(rules) = rules {
+            activate(&mut world, rules).unwrap();
+        }
+
+        let mut call = with_tool("s", "pay");
+        let Some(Body::ActionIntent(intent)) = &mut call.body else {
+            unreachable!()
+        };
+        intent.resources.push(v1::Resource {
+            uri: "unreadable:arguments.amount".to_owned(),
+            tags: vec!["unreadable".to_owned()],
+            ..Default::default()
+        });
+        let receipt = one(&mut world, &mut collector, call);
+        assert_eq!(receipt.verdict(), verdict, "{version} {rules:?}");
+        assert_eq!(
+            is_among(UNREADABLE_CALL, &receipt.findings),
+            verdict == Verdict::Deny
+        );
+        replayed(&world);
     }
 }

@@ -590,6 +590,7 @@ fn self_approval_is_refused_with_any_key() {
             &[ALICE, BOB],
             Action::RegisterOperator(v1::RegisterOperator {
                 operator: Some(kim),
+                ..Default::default()
             }),
         )
         .unwrap();

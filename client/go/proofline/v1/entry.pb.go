@@ -5484,6 +5484,7 @@ func (x *RevokeAgent) GetReason() string {
 type RegisterOperator struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Operator      *OperatorKey           `protobuf:"bytes,1,opt,name=operator,proto3" json:"operator,omitempty"`
+	OtherSubjects []string               `protobuf:"bytes,2,rep,name=other_subjects,json=otherSubjects,proto3" json:"other_subjects,omitempty"` // the same person under the tenant's other pseudonym keys; at most 256. From apply version 7
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5521,6 +5522,13 @@ func (*RegisterOperator) Descriptor() ([]byte, []int) {
 func (x *RegisterOperator) GetOperator() *OperatorKey {
 	if x != nil {
 		return x.Operator
+	}
+	return nil
+}
+
+func (x *RegisterOperator) GetOtherSubjects() []string {
+	if x != nil {
+		return x.OtherSubjects
 	}
 	return nil
 }
@@ -7822,9 +7830,10 @@ const file_proofline_v1_entry_proto_rawDesc = "" +
 	"\vRevokeAgent\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x19\n" +
 	"\bagent_id\x18\x02 \x01(\tR\aagentId\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"I\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"p\n" +
 	"\x10RegisterOperator\x125\n" +
-	"\boperator\x18\x01 \x01(\v2\x19.proofline.v1.OperatorKeyR\boperator\"I\n" +
+	"\boperator\x18\x01 \x01(\v2\x19.proofline.v1.OperatorKeyR\boperator\x12%\n" +
+	"\x0eother_subjects\x18\x02 \x03(\tR\rotherSubjects\"I\n" +
 	"\x0eRevokeOperator\x12\x1f\n" +
 	"\voperator_id\x18\x01 \x01(\tR\n" +
 	"operatorId\x12\x16\n" +

@@ -33,24 +33,11 @@ use crate::{
 };
 
 pub use crate::outline::UNREADABLE;
+pub use proofline_proto::built_in::needs_refusal;
 pub use stated::UnreadCall;
 
 /// How much of an unreadable value a message shows.
 const SHOWN_CHARACTERS_MAX: usize = 60;
-
-/// Returns whether an intent that the ledger has allowed must still be refused: it is unreadable,
-/// and no person has approved it. Rules that do not know the tag would otherwise let it through.
-pub fn needs_refusal(intent: &v1::ActionIntent, findings: &[v1::Finding]) -> bool {
-    let is_unreadable = intent
-        .resources
-        .iter()
-        .flat_map(|resource| &resource.tags)
-        .any(|tag| tag == UNREADABLE);
-    is_unreadable
-        && !findings
-            .iter()
-            .any(|finding| finding.kind() == v1::FindingKind::Approved)
-}
 
 /// An amount or a resource that the map names, and that is missing, ambiguous or unreadable in a
 /// call.

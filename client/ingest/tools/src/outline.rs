@@ -8,7 +8,7 @@ use proofline_proto::v1::{self, ActionVerb, CallEffect, Egress, OutlineStep, Ris
 
 /// The tag of an intent with an amount or a resource that cannot be read. Such a call must not run
 /// unless a person has approved it.
-pub const UNREADABLE: &str = "unreadable";
+pub const UNREADABLE: &str = proofline_proto::UNREADABLE_TAG;
 
 const STEPS_MAX: usize = 16;
 /// The most words, and the most targets, of one step.

@@ -89,14 +89,12 @@ def test_limit_applies(collector, session):
     assert refund(collector, session, 1_200).receipt.verdict == pb.VERDICT_DENY
 
 
-def test_unreadable_amount_is_refused_and_reported(cluster, collector, session):
+def test_unreadable_amount_is_denied(collector, session):
     decision = refund(collector, session, "a lot")
 
     assert not decision.allowed
     assert "arguments.amount" in decision.unreadable
-    logged = decision.receipt.event.session.session_id
-    outcome = event_of(cluster.entries("--session", logged)[-1])["action_outcome"]
-    assert outcome["error_type"] == "unreadable"
+    assert decision.receipt.verdict == pb.VERDICT_DENY
 
 
 def test_arguments_that_the_maps_cannot_parse_get_no_verdict(collector, session):

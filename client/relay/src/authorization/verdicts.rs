@@ -478,7 +478,7 @@ impl VerdictResolver {
     /// Returns whether the rules in force are meant to stop nothing yet.
     async fn only_observes(&self) -> bool {
         let set = self.policy.rules.current().await;
-        set.is_some_and(|set| set.observing_rules().next().is_some() && !set.enforces_any())
+        set.is_some_and(|set| set.only_observes())
     }
 
     /// Has the agent ask its own user. No report comes if they refuse, so the session's memory
@@ -501,7 +501,7 @@ impl VerdictResolver {
         ))
     }
 
-    /// Denies a call that the rules allowed without having seen one of its amounts or resources.
+    /// Denies an unreadable call that the ledger has allowed, as it does before apply version 7.
     async fn refuse_unreadable(
         &self,
         pending: PendingRequest,

@@ -2,7 +2,10 @@
 
 use anyhow::{Result, ensure};
 use proofline_client::has_address;
-use proofline_proto::v1::{self, Dimension};
+use proofline_proto::{
+    is_pseudonym,
+    v1::{self, Dimension},
+};
 
 use crate::{
     connection::Connection,
@@ -21,7 +24,7 @@ pub async fn check_approvers(
     let Some(requester) = &request.requester else {
         return Ok(());
     };
-    if !requester.subject.starts_with("p-") && !has_address(&requester.subject) {
+    if !is_pseudonym(&requester.subject) && !has_address(&requester.subject) {
         return Ok(());
     }
 
@@ -40,7 +43,7 @@ pub async fn check_approvers(
     // Either side may be the pseudonym, so this is called in both directions.
     let tenant = &request.tenant_id;
     let is_same_person = |address: &str, subject: &str| -> Result<bool> {
-        if !subject.starts_with("p-") {
+        if !is_pseudonym(subject) {
             return Ok(has_address(address) && address.to_lowercase() == subject.to_lowercase());
         }
 
@@ -77,7 +80,7 @@ pub async fn check_approvers(
             .filter(|enrolment| enrolment.tenant_id == *tenant)
             .map(|enrolment| &enrolment.subject);
         // With a pseudonym as the subject, an id that is an address says nothing more.
-        let id = (!operator.subject.starts_with("p-")).then_some(&operator.operator_id);
+        let id = (!is_pseudonym(&operator.subject)).then_some(&operator.operator_id);
         let names = id.into_iter().chain([&operator.subject]).chain(enrolled);
 
         for name in names.filter(|name| **name != requester.subject) {

@@ -2,10 +2,14 @@
 
 use anyhow::{Result, bail};
 use proofline_client::has_address;
-use proofline_proto::v1::{self, Dimension, TargetKind, command::Action};
+use proofline_proto::{
+    feature::Feature,
+    is_pseudonym,
+    v1::{self, Dimension, TargetKind, command::Action},
+};
 use serde_json::Value;
 
-use super::{candidates, free_text, in_log, is_private, no_key, recorded, spellings};
+use super::{candidates, free_text, in_log, is_private, key_list, no_key, recorded, spellings};
 use crate::connection::Connection;
 
 /// The fields of commands that hold an operator's own words.
@@ -179,23 +183,43 @@ pub fn operator_subject(
     }
 }
 
+/// Returns the registration of an operator whose subject is as it was typed. It has every pseudonym
+/// of the person, because sessions and collectors may still use an older key.
+pub async fn operator_registration(
+    mut operator: v1::OperatorKey,
+    tenant: Option<&str>,
+    connection: &Connection,
+) -> Result<v1::RegisterOperator> {
+    let typed = std::mem::take(&mut operator.subject);
+    operator.subject = operator_subject(tenant, &typed, connection)?;
+
+    let mut other_subjects = Vec::new();
+    if let Some(tenant) = tenant.filter(|_| operator.subject != typed) {
+        other_subjects = person_subjects(tenant, &typed, connection).await?;
+        other_subjects.retain(|it| is_pseudonym(it) && *it != operator.subject);
+    }
+    if !other_subjects.is_empty()
+        && !Feature::ApproverPseudonyms.is_in(crate::rules::apply_version(connection).await?)
+    {
+        other_subjects.clear();
+    }
+
+    Ok(v1::RegisterOperator {
+        operator: Some(operator),
+        other_subjects,
+    })
+}
+
 /// Returns the subjects to enrol with a passkey: every pseudonym of the person in each tenant,
 /// because only the ledger can stop a passkey from approving a call in an older session.
-pub fn passkey_subjects(
+pub async fn passkey_subjects(
     tenants: &[String],
     typed: &str,
     connection: &Connection,
 ) -> Result<Vec<v1::PasskeyTenant>> {
     let mut subjects = Vec::new();
     for tenant in tenants {
-        let all = match candidates(tenant, Dimension::Credential, typed, connection)? {
-            None => vec![typed.to_owned()],
-            Some(all) if all.is_empty() => return Err(no_key(tenant, connection)?.into()),
-            Some(all) => all
-                .into_iter()
-                .filter(|subject| !has_address(subject))
-                .collect(),
-        };
+        let all = person_subjects(tenant, typed, connection).await?;
         subjects.extend(all.into_iter().map(|subject| v1::PasskeyTenant {
             tenant_id: tenant.clone(),
             subject,
@@ -204,6 +228,23 @@ pub fn passkey_subjects(
         }));
     }
     Ok(subjects)
+}
+
+/// Returns every subject that events may have for a person, but no address.
+async fn person_subjects(
+    tenant: &str,
+    typed: &str,
+    connection: &Connection,
+) -> Result<Vec<String>> {
+    match candidates(tenant, Dimension::Credential, typed, connection)? {
+        None => Ok(vec![typed.to_owned()]),
+        Some(all) if all.is_empty() => Err(no_key(tenant, connection)?.into()),
+        Some(mut all) => {
+            key_list::check(tenant, connection).await?;
+            all.retain(|subject| !has_address(subject));
+            Ok(all)
+        }
+    }
 }
 
 fn current(

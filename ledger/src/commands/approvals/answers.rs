@@ -1,13 +1,14 @@
 //! The commands that answer an approval request, and that withdraw an answer.
 
 use crate::state::Tx;
-use proofline_proto::{feature::Feature, logs, v1};
+use proofline_proto::{feature::Feature, is_pseudonym, logs, v1};
 use v1::event::Body;
 
 use super::groups::{Requirement, Rows};
 use super::{is_for_person, is_lapsed, list, superseded_key};
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::passkeys;
+use crate::commands::pseudonym_keys::is_rotated_since;
 use crate::commands::spec::commands;
 use crate::commands::subscribers;
 use crate::entry::damaged;
@@ -137,12 +138,13 @@ fn check_approvers(
     for signer in &signed.signatures {
         let operator = writes
             .read::<OperatorRow>(Table::Operators, &key::text(&signer.operator_id))?
-            .and_then(|row| row.key);
-        let subject = operator.map(|key| key.subject).unwrap_or_default();
+            .unwrap_or_default();
+        let subject = operator.key.as_ref().map_or("", |key| &key.subject);
         let enrolled = passkeys::subjects(writes, &signer.operator_id)?;
 
         let is_requester = signer.operator_id == requester
             || subject == requester
+            || operator.other_subjects.iter().any(|it| it == requester)
             || enrolled
                 .iter()
                 .any(|enrollment| enrollment.subject == requester);
@@ -168,9 +170,52 @@ fn check_approvers(
             }
             .into());
         }
+
+        if Feature::ApproverPseudonyms.is_in(version)
+            && is_pseudonym(requester)
+            && request.verdict() == v1::Verdict::Allow
+            && may_lack_pseudonym(
+                writes,
+                &signer.operator_id,
+                &operator,
+                &enrolled,
+                &row.tenant_id,
+            )?
+        {
+            return Err(Refusal::ApproverSubjectOutdated {
+                operator: signer.operator_id.clone(),
+            }
+            .into());
+        }
     }
 
     Ok(())
+}
+
+/// Returns whether events may name an operator by a pseudonym that is not among their subjects: those
+/// have the address in clear, or are older than a key of the tenant.
+fn may_lack_pseudonym(
+    writes: &WriteSet<'_>,
+    operator_id: &str,
+    operator: &OperatorRow,
+    enrolled: &[v1::PasskeyTenant],
+    tenant: &str,
+) -> Result<bool, StoreFault> {
+    let of_key = operator
+        .key
+        .iter()
+        .map(|key| (&key.subject, operator.registered_at));
+    let enrolled_at = passkeys::enrolled_at(writes, operator_id, tenant)?;
+    let enrolled = enrolled.iter().filter(|it| it.tenant_id == tenant);
+    let mut subjects = of_key.chain(enrolled.map(|it| (&it.subject, enrolled_at)));
+
+    let pseudonyms = subjects
+        .clone()
+        .filter(|(subject, _)| is_pseudonym(subject));
+    match pseudonyms.map(|(_, registered_at)| registered_at).max() {
+        Some(registered_at) => is_rotated_since(writes, tenant, registered_at),
+        None => Ok(subjects.any(|(subject, _)| subject.contains('@'))),
+    }
 }
 
 /// Checks that the requester signed, with a passkey, and that every holding rule allows that. An

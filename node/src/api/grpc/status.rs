@@ -193,7 +193,7 @@ fn status_builder(refusal: &Refusal) -> StatusBuilder {
         Refusal::ApproverIsRequester { .. } => {
             StatusBuilder::new(PermissionDenied, Reason::ApproverIsRequester)
         }
-        Refusal::ApproverWithoutSubject { .. } => {
+        Refusal::ApproverWithoutSubject { .. } | Refusal::ApproverSubjectOutdated { .. } => {
             StatusBuilder::new(PermissionDenied, Reason::ApproverWithoutSubject)
         }
         Refusal::Approvers(_) => StatusBuilder::new(FailedPrecondition, Reason::ApproversNeeded),

@@ -69,6 +69,7 @@ fn register_dave() -> Action {
             roles,
             ..Default::default()
         }),
+        ..Default::default()
     })
 }
 

@@ -181,7 +181,7 @@ pub(super) async fn run(
                     );
 
                     let mut tenants =
-                        views::names::passkey_subjects(&tenants, &subject, connection)?;
+                        views::names::passkey_subjects(&tenants, &subject, connection).await?;
                     for tenant in &mut tenants {
                         tenant.confirms_only = confirms_only;
                         tenant.groups.clone_from(&groups);
@@ -198,11 +198,6 @@ pub(super) async fn run(
                         UsageError("a signing key has one subject: give --tenant once")
                     );
 
-                    let subject = views::names::operator_subject(
-                        tenants.first().map(String::as_str),
-                        &subject,
-                        connection,
-                    )?;
                     let roles = roles
                         .into_iter()
                         .map(|name| v1::OperatorRole::from(name).into())
@@ -214,9 +209,10 @@ pub(super) async fn run(
                         subject,
                         groups,
                     };
-                    Action::RegisterOperator(v1::RegisterOperator {
-                        operator: Some(operator),
-                    })
+                    let tenant = tenants.first().map(String::as_str);
+                    Action::RegisterOperator(
+                        views::names::operator_registration(operator, tenant, connection).await?,
+                    )
                 }
             };
             submit(action, &signing, connection).await
@@ -286,8 +282,8 @@ pub(crate) fn clear_subject_warning(operator: &v1::OperatorKey) -> Option<String
     proofline_client::has_address(&operator.subject).then(|| {
         format!(
             "warning: the log has the address of operator {} in clear, while events have its \
-             pseudonym, so the ledger cannot stop them from approving their own calls. Register \
-             them again with `proofline access operator register --person ADDRESS --tenant \
+             pseudonym. So they cannot approve those calls, or before apply version 7 can approve \
+             their own. Register them again with `proofline access operator register --person ADDRESS --tenant \
              TENANT`",
             proofline_verifier::escape(&operator.operator_id)
         )

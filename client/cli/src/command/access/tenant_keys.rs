@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
-use proofline_client::{KeyFile, TenantKeys};
+use proofline_client::{KeyFile, TenantKeys, has_pseudonym};
 use proofline_proto::{
     feature::Feature,
     v1::{self, command::Action},
 };
 use proofline_verifier::escape;
 use proofline_views::{
-    self as views, Connection, Proto,
+    self as views, Connection, Listing, Proto,
     error::could_not_check,
     names,
     report::admin::{TenantKeyFile, TenantKeyReport},
@@ -36,8 +36,8 @@ Examples:
   proofline access keys tenant --tenant acme --retire 5f3a09c1 --reason 'lost with its disk'";
 
 const AFTER_ROTATION: &str = "\
-next: copy pseudonym.key to every relay, importer and operator of the tenant, and restart the relays. Then repeat the operator \
-registrations, containments and purposes that name an address: they hold its old pseudonym";
+next: repeat the operator registrations, containments, holds and purposes that name an address: they have its old pseudonym. Only then \
+copy pseudonym.key to every relay, importer and operator of the tenant, and restart the relays";
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
@@ -54,6 +54,9 @@ pub(crate) struct TenantKeysArguments {
     /// Make a new pseudonym key the current one, and register it; the older keys stay searchable
     #[arg(long)]
     rotate: bool,
+    /// Rotate although containments, holds or purposes have a pseudonym, which you will repeat
+    #[arg(long, requires = "rotate")]
+    force: bool,
     /// Have the ledger list this profile's pseudonym keys, so that programs may use them
     #[arg(long)]
     register: bool,
@@ -97,6 +100,18 @@ pub(super) async fn run(
             connection,
         )?;
     }
+    if arguments.rotate && !arguments.force {
+        let found = with_pseudonyms(tenant, connection).await.context(
+            "cannot tell which containments, holds and purposes a rotation would end. Ask as an \
+             auditor of the tenant, or add --force",
+        )?;
+        ensure!(
+            found.is_empty(),
+            "new events would escape {}, since they would have other pseudonyms. Add --force, and \
+             repeat those commands before any collector gets the new key",
+            escape(&found.join(", "))
+        );
+    }
     change_files(arguments, connection).await?;
 
     let add = if registers {
@@ -118,6 +133,44 @@ pub(super) async fn run(
         exit = submission.exit;
     }
     Ok(describe(arguments, connection).await?.with_exit(exit))
+}
+
+/// Names the containments, holds and purposes in force that have a pseudonym. A session and an agent
+/// keep theirs.
+async fn with_pseudonyms(tenant: &str, connection: &Connection) -> Result<Vec<String>> {
+    let (containments, holds, purposes) = tokio::try_join!(
+        views::containment::list(tenant, Listing::Active, connection),
+        views::retention::holds(tenant, Listing::Active, connection),
+        views::registry::purposes(tenant, connection)
+    )?;
+    let is_renamed = |target: &v1::Target| {
+        !matches!(
+            target.kind(),
+            v1::TargetKind::Session | v1::TargetKind::Agent
+        ) && has_pseudonym(&target.id)
+    };
+
+    let mut found = Vec::new();
+    for summary in &containments.value.containments {
+        if summary.targets.iter().any(is_renamed) {
+            found.push(format!("containment {}", summary.containment_id));
+        }
+    }
+    for hold in &holds.value.holds {
+        if hold.target.as_ref().is_some_and(is_renamed) {
+            found.push(format!("hold {}", hold.hold_id));
+        }
+    }
+    for purpose in &purposes.value.purposes {
+        let mut names = purpose
+            .allowed_resources
+            .iter()
+            .chain(&purpose.allowed_tools);
+        if has_pseudonym(&purpose.purpose_id) || names.any(|it| has_pseudonym(it)) {
+            found.push(format!("the purpose {}", purpose.purpose_id));
+        }
+    }
+    Ok(found)
 }
 
 async fn change_files(arguments: &TenantKeysArguments, connection: &Connection) -> Result<()> {

@@ -480,6 +480,7 @@ fn lost_registration_counts_old_one_does_not() {
     let joins = [command(
         Action::RegisterOperator(v1::RegisterOperator {
             operator: Some(erin.clone()),
+            ..Default::default()
         }),
         &BOTH,
     )];

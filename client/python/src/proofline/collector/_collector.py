@@ -365,7 +365,7 @@ class Collector:
                 self._lane.abandon(OpenIntent(receipt.index, receipt.event, False))
             raise
 
-        # Rules that do not know the tag of an unreadable call let it through.
+        # Before apply version 7, the ledger may allow an unreadable call.
         kinds = [finding.kind for finding in receipt.response.findings]
         if (
             is_allowed
@@ -382,7 +382,8 @@ class Collector:
         # A crash before this write leaves CANCELLED, and one after it UNKNOWN.
         if is_allowed:
             self._journal.permit(receipt.index)
-        return Decision(receipt, draft)
+            return Decision(receipt, draft)
+        return Decision(receipt, draft, unreadable=draft.unreadable)
 
     def _complete(
         self, drafts: Sequence[Draft], receipts: list[Receipt], deadline: Deadline

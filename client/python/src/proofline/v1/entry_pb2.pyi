@@ -1021,10 +1021,12 @@ class RevokeAgent(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class RegisterOperator(_message.Message):
-    __slots__ = ("operator",)
+    __slots__ = ("operator", "other_subjects")
     OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    OTHER_SUBJECTS_FIELD_NUMBER: _ClassVar[int]
     operator: OperatorKey
-    def __init__(self, operator: _Optional[_Union[OperatorKey, _Mapping]] = ...) -> None: ...
+    other_subjects: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, operator: _Optional[_Union[OperatorKey, _Mapping]] = ..., other_subjects: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RevokeOperator(_message.Message):
     __slots__ = ("operator_id", "reason")

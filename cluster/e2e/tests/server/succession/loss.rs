@@ -38,7 +38,10 @@ async fn with_a_lagging_survivor() -> World {
     world
         .command(
             &["alice", "bob"],
-            Action::RegisterOperator(v1::RegisterOperator { operator }),
+            Action::RegisterOperator(v1::RegisterOperator {
+                operator,
+                ..Default::default()
+            }),
         )
         .await
         .unwrap();

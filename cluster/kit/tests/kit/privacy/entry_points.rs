@@ -184,7 +184,7 @@ fn running_session_keeps_its_names_and_its_owner() {
         "deny"
     );
     let before = initiator(&ledger, "new");
-    ledger.sh("proofline access keys tenant --rotate $alice");
+    ledger.sh("proofline access keys tenant --rotate --force $alice");
     assert_eq!(
         ledger.append(&read("new", DANA), "")["verdict"],
         "allow",

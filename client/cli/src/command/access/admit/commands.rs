@@ -76,23 +76,19 @@ pub(super) async fn admit(
                 );
             }
             if let (
-                Action::RegisterOperator(v1::RegisterOperator {
-                    operator: Some(operator),
-                }),
+                Action::RegisterOperator(registration),
                 RequestedIdentity::Person { tenant, .. },
             ) = (action, &file.request.wants)
+                && let Some(operator) = registration.operator.take()
             {
-                operator.subject = proofline_views::names::operator_subject(
+                let id = operator.operator_id.clone();
+                *registration = proofline_views::names::operator_registration(
+                    operator,
                     Some(tenant),
-                    &operator.subject,
                     connection,
                 )
-                .with_context(|| {
-                    format!(
-                        "the subject that {} gave to `access join`",
-                        operator.operator_id
-                    )
-                })?;
+                .await
+                .with_context(|| format!("the subject that {id} gave to `access join`"))?;
             }
         }
 
@@ -196,6 +192,7 @@ fn actions(file: &RequestFile, replacement: Option<&NewNode>) -> Vec<Action> {
             let operator = operator(file).map(|operator| {
                 Action::RegisterOperator(v1::RegisterOperator {
                     operator: Some(operator),
+                    ..Default::default()
                 })
             });
             operator

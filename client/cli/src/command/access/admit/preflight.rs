@@ -40,6 +40,7 @@ impl Registry {
     pub(super) fn has_operator(&self, action: &Action) -> bool {
         let Action::RegisterOperator(v1::RegisterOperator {
             operator: Some(new),
+            ..
         }) = action
         else {
             return false;
@@ -56,6 +57,7 @@ impl Registry {
     pub(super) fn keep_groups(&self, action: &mut Action) {
         if let Action::RegisterOperator(v1::RegisterOperator {
             operator: Some(new),
+            ..
         }) = action
             && new.groups.is_empty()
             && let Some(known) = self
@@ -71,6 +73,7 @@ impl Registry {
     pub(super) fn check_action(&self, action: &Action) -> Result<()> {
         let Action::RegisterOperator(v1::RegisterOperator {
             operator: Some(new),
+            ..
         }) = action
         else {
             return Ok(());

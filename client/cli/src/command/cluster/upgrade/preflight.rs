@@ -18,7 +18,7 @@ use proofline_views::{
     rules::format_problems,
 };
 
-use crate::command::rules::pack::PACKS;
+use crate::command::{access::operator::clear_subject_warning, rules::pack::PACKS};
 
 const BACKUP_AGE_MAX_HOURS: u64 = 24;
 
@@ -105,6 +105,16 @@ async fn check_tenants(to: u32, connection: &Connection) -> Result<Vec<String>> 
         }
         warnings.extend(lines.iter().map(|line| format!("tenant {tenant}: {line}")));
     }
+
+    let operators = views::registry::operators(connection)
+        .await?
+        .value
+        .operators;
+    let active = operators.iter().filter(|it| it.revoked_at_index == 0);
+    warnings.extend(active.filter_map(|it| {
+        let warning = clear_subject_warning(it.operator.as_ref()?)?;
+        Some(warning.trim_start_matches("warning: ").to_owned())
+    }));
 
     warnings.extend(holds.iter().map(|(hold, containment)| {
         format!(

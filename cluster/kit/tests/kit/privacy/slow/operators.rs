@@ -193,3 +193,49 @@ fn rules_check_refuses_addresses() {
             .contains("warning")
     );
 }
+
+#[test]
+fn rotation_lets_nobody_escape_a_containment_or_approve_their_own_call() {
+    let ledger = Ledger::start();
+    ledger.activate("require_approval", r#"context.tool == "pay""#);
+    let ask = |session: &str, subject: &str| {
+        ledger.append_with(
+            call(session, subject, "pay"),
+            "gen_ai.tool.call.arguments",
+            "{}",
+            "",
+        )
+    };
+    let grant = |index: &str| {
+        format!("proofline approval grant {index} --reason fine --signer dana=dana.key.pem")
+    };
+    let register = format!(
+        "proofline access operator register dana --key dana.key.pem --role responder --person {DANA} $registrars"
+    );
+    let before = ask("before", DANA);
+    ledger.sh(&format!(
+        "proofline access keys generate dana.key.pem
+        {register}
+        proofline contain credential lee@acme.example --reason stolen --signer rita=keys/rita.key.pem"
+    ));
+
+    let rotate = "proofline access keys tenant --rotate $alice";
+    assert!(
+        ledger
+            .refused(rotate)
+            .contains("would escape containment 1")
+    );
+    ledger.sh(&format!("{rotate} --force"));
+    let (after, others) = (ask("after", DANA), ask("other", "kim@acme.example"));
+    assert!(ledger.refused(&grant(&after)).contains("registered again"));
+
+    ledger.sh(&register);
+    for own in [before, after] {
+        assert!(
+            ledger
+                .refused(&grant(&own))
+                .contains("APPROVER_IS_REQUESTER")
+        );
+    }
+    ledger.sh(&grant(&others));
+}

@@ -102,11 +102,11 @@ async fn unreadable_arguments_fail_closed() {
             .contains("`arguments.amount` cannot be read: \"1,200.50\""),
         "{answer}"
     );
-    relayed.delivered().await;
-    let outcome = relayed.logged_outcomes().pop().unwrap();
-    assert_eq!(
-        (outcome.status(), outcome.error_type.as_str()),
-        (proofline_proto::v1::OutcomeStatus::Denied, "unreadable")
+    assert!(
+        answer["why"]
+            .to_string()
+            .contains("built-in/unreadable-call"),
+        "{answer}"
     );
 }
 
