@@ -14,9 +14,9 @@ mod fault;
 mod guard;
 mod input;
 mod literals;
-mod record_limits;
 mod rewrite;
 mod statement;
+mod undecided_limits;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -444,6 +444,20 @@ impl RuleSet {
         for rule in self.undecided_limits(input) {
             let undecided = FiredRule::new(rule, FireReason::UnknownRecords, input);
             fired.entry(&rule.id).or_insert(undecided);
+        }
+
+        // A limit that asks any responder adds nothing to a rule that does so already.
+        let asks_responder = |it: &FiredRule<'_>| {
+            it.consequence == Consequence::RequireApproval
+                && it.rule.mode == Mode::Enforce
+                && it.rule.quorum.is_none()
+                && !self.allows_confirmation([it.rule.id.as_str()].into_iter())
+        };
+        for rule in self.undecided_amounts(input) {
+            let undecided = FiredRule::new(rule, FireReason::Erred, input);
+            if !(asks_responder(&undecided) && fired.values().any(asks_responder)) {
+                fired.entry(&rule.id).or_insert(undecided);
+            }
         }
         fired.into_values().collect()
     }

@@ -199,6 +199,8 @@ features! {
         ApproverGroups,
         /// An approver has a subject under each pseudonym key of the tenant, or cannot approve.
         ApproverPseudonyms,
+        /// An unused approval ends when one of its signers is revoked, or leaves their group.
+        ApproverRevocation,
         /// A containment covers the sessions that a hand-off began, those below one that was too deep,
         /// and an instance under its product's name.
         ContainmentFollowsWork,

@@ -1,8 +1,9 @@
 //! Filters the names that the ledger keeps state for: session ids, agent ids and the initiator.
 //!
 //! The ledger rejects an event whose initiator is not its session's. A renamed session or agent
-//! would lose its history, its registration and its containments. So a name keeps the spelling under
-//! which the ledger knows it, and only a new one gets the current pseudonym.
+//! would lose its history, its registration and its containments, and a renamed person their
+//! containments and holds. So such a name keeps the spelling under which the ledger knows it, and
+//! only a new one gets the current pseudonym.
 
 use proofline_privacy::{agent_ids, rename_agents, rename_initiator, session_ids};
 use proofline_proto::{
@@ -128,8 +129,10 @@ impl Names<'_> {
             let spellings = self
                 .filter
                 .spellings(self.tenant, &given.issuer, &given.subject)?;
-            let kept =
-                bound.and_then(|bound| spellings.all().find(|spelling| *spelling == bound.subject));
+            let kept = match &bound {
+                Some(bound) => spellings.all().find(|spelling| *spelling == bound.subject),
+                None => self.restricted_spelling(&issuer, spellings.current(), spellings.all())?,
+            };
             rename_initiator(
                 event,
                 spellings.current(),
@@ -147,14 +150,56 @@ impl Names<'_> {
         Ok(())
     }
 
+    /// Returns an older spelling of a person, if it is contained or held, and the current one is not.
+    fn restricted_spelling<'s>(
+        &self,
+        issuer: &str,
+        current: &str,
+        all: impl Iterator<Item = &'s str>,
+    ) -> Result<Option<&'s str>, NameError> {
+        let standing = |subject: &str| {
+            let person = Some(v1::Principal {
+                issuer: issuer.to_owned(),
+                subject: subject.to_owned(),
+                ..Default::default()
+            });
+            let response = self.ask(GetSessionBindingRequest {
+                person,
+                ..self.request()
+            })?;
+            Ok::<_, NameError>((response.person_contained, response.person_held))
+        };
+
+        let (mut strictest, mut kept) = ((false, false), None);
+        for spelling in all.filter(|spelling| *spelling != current) {
+            let found = standing(spelling)?;
+            if found > strictest && found > standing(current)? {
+                (strictest, kept) = (found, Some(spelling));
+            }
+        }
+        Ok(kept)
+    }
+
     fn binding(&self, session: &str, agent: &str) -> Result<GetSessionBindingResponse, NameError> {
-        let request = GetSessionBindingRequest {
-            collector_id: self.collector_id.to_owned(),
-            tenant_id: self.tenant.to_owned(),
+        self.ask(GetSessionBindingRequest {
             session_id: session.to_owned(),
             agent_id: agent.to_owned(),
+            ..self.request()
+        })
+    }
+
+    fn request(&self) -> GetSessionBindingRequest {
+        GetSessionBindingRequest {
+            collector_id: self.collector_id.to_owned(),
+            tenant_id: self.tenant.to_owned(),
             ..Default::default()
-        };
+        }
+    }
+
+    fn ask(
+        &self,
+        request: GetSessionBindingRequest,
+    ) -> Result<GetSessionBindingResponse, NameError> {
         if let Some(cached) = self.filter.cache().bindings.get(&request) {
             return Ok(cached.clone());
         }

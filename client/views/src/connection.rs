@@ -91,6 +91,15 @@ pub struct CheckedCheckpoint {
 pub struct HeldSizes(Vec<u64>);
 
 impl Connection {
+    /// Returns the apply version in force, as one node reports it. Any role may ask.
+    pub async fn apply_version(&self) -> Result<u32> {
+        Ok(self
+            .client
+            .send(&v1::GetOwnRolesRequest {})
+            .await?
+            .apply_version)
+    }
+
     /// Reads the profile. Connections are made on first use.
     pub fn new(options: ConnectionOptions) -> Result<Self> {
         let ConnectionOptions {

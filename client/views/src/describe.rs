@@ -4,6 +4,7 @@
 use jiff::Timestamp;
 use proofline_forms as form;
 use proofline_proto::{
+    built_in::{NOT_READ_BY_TOOL_MAPS, SESSION_MISMATCH, is_among},
     logs,
     units::DAY_S,
     v1::{self, command::Action, entry_core::Body},
@@ -11,12 +12,24 @@ use proofline_proto::{
 pub use proofline_verifier::describe::verdict_label as verdict;
 use proofline_verifier::{TreeSize, VerifiedCheckpoint};
 
-/// Names the ledger's decision on an event. Only history has no verdict.
+/// Names the ledger's decision on history, or on an event that has a verdict.
 pub fn decision(value: v1::Verdict) -> &'static str {
     if value == v1::Verdict::Unspecified {
         "HISTORY"
     } else {
         verdict(value)
+    }
+}
+
+/// Like [`decision`], for any event: a live call that could not be judged has no verdict either.
+pub fn decision_with(value: v1::Verdict, findings: &[v1::Finding]) -> &'static str {
+    let is_unjudged = [NOT_READ_BY_TOOL_MAPS, SESSION_MISMATCH]
+        .iter()
+        .any(|id| is_among(id, findings));
+    if value == v1::Verdict::Unspecified && is_unjudged {
+        "NO VERDICT"
+    } else {
+        decision(value)
     }
 }
 

@@ -142,7 +142,8 @@ impl DecodedEntry {
                 _ => "SEEN BY TARGET",
             })
         } else {
-            self.verdict().map(describe::decision)
+            self.verdict()
+                .map(|it| describe::decision_with(it, self.findings()))
         }
     }
 

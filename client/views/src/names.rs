@@ -15,7 +15,10 @@ use anyhow::Result;
 use proofline_client::{
     EventFilter, PrivacyError, PseudonymKey, Redactor, SessionName, Spellings, addresses,
 };
-use proofline_proto::v1::{self, Dimension};
+use proofline_proto::{
+    feature::Feature,
+    v1::{self, Dimension},
+};
 use proofline_verifier::model::targets::digest;
 
 pub use self::{
@@ -53,9 +56,15 @@ pub async fn spellings(
         if !is_in_log {
             return Err(missing.into());
         }
-        connection.warn(&format!(
-            "warning: this covers only the entries that have the name in clear; {missing}"
-        ));
+
+        // From apply version 7, the list of keys has said whether there are pseudonyms.
+        let gap = format!("this covers only the entries that have the name in clear; {missing}");
+        let version = connection.apply_version().await;
+        if version.is_ok_and(|it| Feature::PseudonymKeys.is_in(it)) {
+            connection.warn(&format!("warning: {gap}"));
+        } else {
+            connection.mark_incomplete(&gap);
+        }
     }
 
     Ok(candidates

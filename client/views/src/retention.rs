@@ -33,7 +33,7 @@ const PAGE_SIZE: u32 = 500;
 /// Returns whether the ledger takes erasures that wait for their holds, and releases that end a hold.
 /// Signing also works offline, and then says that it uses neither.
 pub async fn takes_standing_orders(connection: &Connection) -> bool {
-    match crate::rules::apply_version(&connection.with_short_timeout()).await {
+    match connection.with_short_timeout().apply_version().await {
         Ok(version) => Feature::StandingErasures.is_in(version),
         Err(_) => {
             connection.warn(

@@ -71,15 +71,6 @@ pub struct Activation {
     pub summary: v1::RuleSetSummary,
 }
 
-/// Returns the apply version in force, as one node reports it. Any role may ask.
-pub async fn apply_version(connection: &Connection) -> Result<u32> {
-    Ok(connection
-        .client
-        .send(&v1::GetOwnRolesRequest {})
-        .await?
-        .apply_version)
-}
-
 /// Fetches the set that an entry activated, or the one in force.
 pub async fn activated(
     by_index: Option<u64>,

@@ -115,14 +115,16 @@ impl ApprovalRequest {
         now: UnixNanos,
         rules: &[&str],
         requirement: &Requirement,
-    ) -> ApprovalStatus {
+        rows: &groups::Rows<'_, '_>,
+    ) -> Result<ApprovalStatus, StoreFault> {
         let is_valid = self.row.used_by.is_none()
             && self.row.withdrawn_by.is_none()
             && self.row.expires_unix_ns > now.0;
         let is_covered = |rule: &&str| self.row.rules.iter().any(|approved| approved == rule);
-        let is_current = self.row.resolved_index > requirement.changed_index;
+        let is_current = self.row.resolved_index > requirement.changed_index
+            && !rows.has_lost_approver(&self.row)?;
 
-        match self.row.verdict() {
+        Ok(match self.row.verdict() {
             v1::Verdict::Allow if is_valid && is_current && rules.iter().all(is_covered) => {
                 if self.row.is_confirmation {
                     ApprovalStatus::Confirmed
@@ -132,7 +134,7 @@ impl ApprovalRequest {
             }
             v1::Verdict::Deny if is_valid => ApprovalStatus::Denied,
             _ => ApprovalStatus::Open,
-        }
+        })
     }
 
     /// Returns whether the action is made for a person, who could confirm it.
@@ -190,6 +192,7 @@ impl ApprovalRequest {
             withdrawn_by: None,
             is_confirmation: false,
             scope_until_unix_ns: 0,
+            signers: Vec::new(),
             ..requested
         };
 

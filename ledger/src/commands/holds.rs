@@ -442,6 +442,15 @@ fn on_kind(
         .and_then(|key| hold_of(key)))
 }
 
+/// Returns whether a hold in force names a target itself.
+pub(crate) fn names(
+    store: &impl crate::storage::store::Store,
+    target: &v1::Target,
+) -> Result<bool, StoreFault> {
+    let prefix = target_key(&target.tenant_id, target.kind(), &target.id);
+    Ok(!crate::storage::scan::page(store, Table::HeldTargets, &prefix, &prefix, 1)?.is_empty())
+}
+
 /// Returns the first hold on a target itself.
 fn on(
     writes: &WriteSet<'_>,

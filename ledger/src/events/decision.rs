@@ -460,17 +460,16 @@ impl DecisionBuilder<'_> {
             && self.verdict == Verdict::Allow;
 
         let ids: Vec<&str> = rules.iter().map(|(rule, _)| rule.as_str()).collect();
-        let requirement = Requirement::load(&Rows::Pending(writes), &ids)?;
-        let status =
-            approval
-                .as_ref()
-                .map(|approval| match approval.status(now, &ids, &requirement) {
-                    // The rules have changed since.
-                    ApprovalStatus::Confirmed if approver == Approver::SecondPerson => {
-                        ApprovalStatus::Open
-                    }
-                    status => status,
-                });
+        let rows = Rows::Pending(writes);
+        let requirement = Requirement::load(&rows, &ids)?;
+        let status = approval
+            .as_ref()
+            .map(|it| it.status(now, &ids, &requirement, &rows));
+        let status = status.transpose()?.map(|status| match status {
+            // The rules have changed since.
+            ApprovalStatus::Confirmed if approver == Approver::SecondPerson => ApprovalStatus::Open,
+            status => status,
+        });
         match status {
             Some(ApprovalStatus::Confirmed) if self.verdict == Verdict::Allow => {
                 self.findings

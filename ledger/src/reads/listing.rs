@@ -36,7 +36,9 @@ pub use crate::commands::pseudonym_keys::pseudonym_keys;
 pub use crate::entry::{entries, entry};
 pub use agents::agents;
 pub use approval_wait::over_by;
-pub use bindings::{find_issuers, is_agent_known, session_binding, session_binding_for};
+pub use bindings::{
+    find_issuers, is_agent_known, person_standing, session_binding, session_binding_for,
+};
 pub use calls::{calls, ended_call, has_request_key, open_calls, shares_call};
 pub use containment::{ContainmentEntry, containment_changes, containment_statuses, containments};
 pub use decisions::{

@@ -437,6 +437,9 @@ pub(crate) struct ApprovalRow {
     /// Those who have approved, if a rule names a group.
     #[prost(message, repeated, tag = "16")]
     pub(crate) approvers: Vec<v1::Approver>,
+    /// From apply version 7: the operators who signed the last answer.
+    #[prost(string, repeated, tag = "17")]
+    pub(crate) signers: Vec<String>,
 }
 
 /// A row of [`Table::Incidents`].

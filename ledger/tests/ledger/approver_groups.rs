@@ -450,3 +450,65 @@ fn earlier_approval_does_not_cover_a_groups_rule() {
         assert_eq!(company.ask(publish(2)).1.verdict(), verdict, "{approver}");
     }
 }
+
+#[test]
+fn unused_approval_ends_when_any_of_its_signers_is_revoked() {
+    let revoke = |company: &mut Company, (id, ..): Member| {
+        let revocation = v1::RevokeOperator {
+            operator_id: id.to_owned(),
+            reason: "stolen".to_owned(),
+        };
+        company
+            .world
+            .command(&[ALICE, BOB], Action::RevokeOperator(revocation))
+            .unwrap();
+    };
+
+    for (revoked, verdict) in [
+        (FAY, Verdict::RequireApproval),
+        (FRED, Verdict::RequireApproval),
+        (LEO, Verdict::Allow),
+    ] {
+        let mut company = Company::with(&refunds("2 of finance"));
+        let request = company.hold(with_tool("s", "refund"));
+        company.approve(&request, FAY, Part::Partial).unwrap();
+        company.approve(&request, FRED, Part::Last).unwrap();
+        revoke(&mut company, revoked);
+        assert_eq!(company.verdict("refund"), verdict, "{revoked:?}");
+        company.assert_verifies();
+    }
+
+    let mut company = Company::with(&crate::deciding::rule(
+        "any",
+        "require_approval",
+        "context.tool == \"refund\"",
+    ));
+    let request = company.hold(with_tool("s", "refund"));
+    company
+        .sign(A_RESPONDER, Action::ResolveApproval(request))
+        .unwrap();
+    revoke(&mut company, A_RESPONDER);
+    assert_eq!(company.verdict("refund"), Verdict::RequireApproval);
+}
+
+#[test]
+fn unreadable_payment_needs_the_group_of_any_range_of_amounts() {
+    let range = "context.tool == \"refund\" && context.amount > 500 && context.amount <= 1000";
+    let mut company = Company::with(&rule("refund", "finance", range));
+    let mut call = with_tool("s", "refund");
+    if let Some(Body::ActionIntent(intent)) = &mut call.body {
+        intent.currency = "EUR".to_owned();
+        intent.resources.push(v1::Resource {
+            uri: "unreadable:arguments.euros".to_owned(),
+            tags: vec!["unreadable".to_owned()],
+            ..Default::default()
+        });
+    }
+
+    let request = company.hold(call.clone());
+    company
+        .sign(A_RESPONDER, Action::ResolveApproval(request.clone()))
+        .unwrap_err();
+    company.approve(&request, FAY, Part::Last).unwrap();
+    assert_eq!(company.ask(call).1.verdict(), Verdict::Allow);
+}

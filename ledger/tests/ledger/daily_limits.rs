@@ -121,7 +121,11 @@ impl Company {
     fn report(&mut self, reporter: usize, id: [usize; 2], event: v1::Event) -> v1::Decision {
         let event = v1::Event {
             event_id: event_id(reporter, id),
-            observed_unix_ns: self.world.now,
+            observed_unix_ns: if event.unasked {
+                event.observed_unix_ns
+            } else {
+                self.world.now
+            },
             correlation: Some(v1::Correlation {
                 protocol: ["hook", "mcp"][reporter].to_owned(),
                 ..Default::default()
@@ -384,5 +388,31 @@ fn spellings_of_an_id_share_its_limit() {
             assert_eq!(pay(id), Verdict::Deny, "{id:?}");
         }
     }
+    replayed(&company.world);
+}
+
+#[test]
+fn person_has_one_total_under_any_issuer_and_an_old_report_none() {
+    let limit = rule("limit", "deny", "context.person_amount_day > 100");
+    let mut company = Company::with(&limit);
+    let payment = |agent| Call {
+        agent,
+        amount: 60,
+        ..Call::default()
+    };
+
+    let mut imported = payment(0).intent(0);
+    imported.unasked = true;
+    imported.observed_unix_ns = company.world.now - 3 * 86_400 * SECOND_NS;
+    company.report(0, [0, 0], imported);
+    assert_eq!(company.ask(0, 1, payment(1)).verdict(), Verdict::Allow);
+
+    let mut other_way = payment(2).intent(2);
+    let initiator = other_way.attribution.as_mut().unwrap().initiator.as_mut();
+    initiator.unwrap().issuer.push('/');
+    assert_eq!(
+        company.report(0, [2, 0], other_way).verdict(),
+        Verdict::Deny
+    );
     replayed(&company.world);
 }

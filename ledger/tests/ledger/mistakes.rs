@@ -124,8 +124,11 @@ fn unreadable_call_is_denied_unless_it_is_held_or_rules_only_observe() {
     let other = rule("other", "deny", "context.tool == \"drop\"");
     let observing = format!("@mode(\"observe\") {other}");
     let holding = rule("hold", "require_approval", "context.tool == \"pay\"");
+    let limited = holding.clone() + &rule("limit", "deny", "context.amount > 500");
     let cases = [
         (7, None, Verdict::Deny),
+        (7, Some(&limited), Verdict::Deny),
+        (6, Some(&limited), Verdict::RequireApproval),
         (7, Some(&other), Verdict::Deny),
         (7, Some(&holding), Verdict::RequireApproval),
         (7, Some(&observing), Verdict::Allow),
@@ -141,6 +144,7 @@ fn unreadable_call_is_denied_unless_it_is_held_or_rules_only_observe() {
         let Some(Body::ActionIntent(intent)) = &mut call.body else {
             unreachable!()
         };
+        intent.verb = v1::ActionVerb::Payment.into();
         intent.resources.push(v1::Resource {
             uri: "unreadable:arguments.amount".to_owned(),
             tags: vec!["unreadable".to_owned()],
@@ -150,7 +154,7 @@ fn unreadable_call_is_denied_unless_it_is_held_or_rules_only_observe() {
         assert_eq!(receipt.verdict(), verdict, "{version} {rules:?}");
         assert_eq!(
             is_among(UNREADABLE_CALL, &receipt.findings),
-            verdict == Verdict::Deny
+            verdict == Verdict::Deny && rules != Some(&limited)
         );
         replayed(&world);
     }

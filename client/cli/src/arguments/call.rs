@@ -40,6 +40,8 @@ pub(crate) struct ClassifiedCall {
     /// The text that the intent's digest is of.
     pub(crate) arguments: Option<String>,
     pub(crate) unreadable: Vec<UnreadableValue>,
+    /// What the map says of a success whose result nobody has read.
+    pub(crate) effects: proofline_tools::CallEffects,
     pub(crate) is_mapped: bool,
     pub(crate) currency: Option<Currency>,
 }
@@ -68,6 +70,7 @@ impl CallArguments {
             intent,
             arguments,
             unreadable,
+            effects: classifier.happen(&call, None),
             is_mapped: classifier.knows(&call),
             currency: Currency::parse(classifier.currency(&call)),
         })

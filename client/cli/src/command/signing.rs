@@ -273,12 +273,12 @@ pub(super) async fn cover_older_spellings(
                  repeat this without --sign-to"
             );
         } else {
-            err!(
-                "as {id}, in older entries: {}",
-                sign_and_submit(action(older), signing, connection)
-                    .await?
-                    .text
-            );
+            match sign_and_submit(action(older), signing, connection).await {
+                Err(error) if refused_as(&error) == Some(Reason::AlreadyContained) => {
+                    errln!("as {id}, in older entries: contained already");
+                }
+                submitted => err!("as {id}, in older entries: {}", submitted?.text),
+            }
         }
     }
     Ok(current)

@@ -73,7 +73,7 @@ pub(super) fn prepare(filter: &TenantFilter, event: &mut v1::Event) -> Result<bo
         return Ok(true);
     }
 
-    match filter.load_keys(&event.tenant_id) {
+    match filter.load_or_list_keys(&event.tenant_id) {
         Err(KeyError::Missing { .. }) if !filter.has_checked_keys() => Ok(false),
         loaded => loaded.map(|()| true),
     }

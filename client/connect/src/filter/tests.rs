@@ -339,3 +339,19 @@ fn event_of_an_outage_without_keys_is_filtered_before_its_signature() {
     let (signed, _) = fixture.run(FilterStep::Sign, recorded);
     assert!(!format!("{signed:?}").contains(DANA));
 }
+
+#[test]
+fn no_key_is_created_while_the_ledger_lists_none() {
+    let mut fixture = Fixture::new();
+    fixture.head.as_mut().unwrap().apply_version = 6;
+    let command = json!({ "command": format!("mail {DANA}") });
+    let mut intent = call("Bash");
+    intent.resources.push(v1::Resource {
+        uri: format!("mailto:{DANA}"),
+        ..Default::default()
+    });
+
+    let given = item(&event(Body::ActionIntent(intent)), &[(ARGUMENTS, &command)]);
+    let error = fixture.respond(FilterStep::Record, vec![given]).error;
+    assert!(error.contains("pseudonym.key is missing"), "{error}");
+}

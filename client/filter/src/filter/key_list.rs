@@ -73,6 +73,21 @@ impl TenantFilter {
         self.digest_key(tenant).map(drop)
     }
 
+    /// Like [`Self::load_keys`], but creates none below apply version 7. The ledger then knows only of
+    /// the keys of relays, so each of several collectors would create its own.
+    ///
+    /// # Errors
+    /// [`KeyError::Missing`] if this program lacks a key that it may not create.
+    pub fn load_or_list_keys(&self, tenant: &str) -> Result<(), KeyError> {
+        let has_no_list = |it: &LedgerKeys| it.tenant == tenant && !it.takes_marks;
+        let has_no_list = self.cache().ledger.as_ref().is_some_and(has_no_list);
+        if has_no_list && !self.has_pseudonym_key(tenant)? {
+            let path = self.keys.report(tenant)?.pseudonym.path;
+            return Err(KeyError::Missing { path });
+        }
+        self.load_keys(tenant)
+    }
+
     /// Returns the mark for a batch that has passed this filter; `None` until the ledger takes marks.
     pub fn mark(&self) -> Option<v1::FilterMark> {
         let cache = self.cache();

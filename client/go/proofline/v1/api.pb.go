@@ -4781,6 +4781,7 @@ type GetSessionBindingRequest struct {
 	Vantage       Vantage                `protobuf:"varint,4,opt,name=vantage,proto3,enum=proofline.v1.Vantage" json:"vantage,omitempty"` // whose `project` to return
 	AgentId       string                 `protobuf:"bytes,5,opt,name=agent_id,json=agentId,proto3" json:"agent_id,omitempty"`             // if set, the response has `agent_known`
 	Series        string                 `protobuf:"bytes,6,opt,name=series,proto3" json:"series,omitempty"`                              // if set, the response has the current session of this series: at most 64 bytes
+	Person        *Principal             `protobuf:"bytes,7,opt,name=person,proto3" json:"person,omitempty"`                              // if set, the response has `person_contained` and `person_held`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4857,6 +4858,13 @@ func (x *GetSessionBindingRequest) GetSeries() string {
 	return ""
 }
 
+func (x *GetSessionBindingRequest) GetPerson() *Principal {
+	if x != nil {
+		return x.Person
+	}
+	return nil
+}
+
 type GetSessionBindingResponse struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Known              bool                   `protobuf:"varint,1,opt,name=known,proto3" json:"known,omitempty"` // the session has an entry, in this log or an earlier one
@@ -4870,6 +4878,8 @@ type GetSessionBindingResponse struct {
 	AgentKnown         bool                   `protobuf:"varint,9,opt,name=agent_known,json=agentKnown,proto3" json:"agent_known,omitempty"`                               // the request's `agent_id` has an entry, a registration or a containment, or the collector's registration names it
 	CurrentSessionId   string                 `protobuf:"bytes,10,opt,name=current_session_id,json=currentSessionId,proto3" json:"current_session_id,omitempty"`           // of the request's `series`: its name, a hyphen and 8 hex digits. Nodes before release 0.7.0 do not say
 	CurrentUntilUnixNs uint64                 `protobuf:"fixed64,11,opt,name=current_until_unix_ns,json=currentUntilUnixNs,proto3" json:"current_until_unix_ns,omitempty"` // when that session's day ends
+	PersonContained    bool                   `protobuf:"varint,12,opt,name=person_contained,json=personContained,proto3" json:"person_contained,omitempty"`               // a containment in force names the request's `person`
+	PersonHeld         bool                   `protobuf:"varint,13,opt,name=person_held,json=personHeld,proto3" json:"person_held,omitempty"`                              // a hold in force does
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -4979,6 +4989,20 @@ func (x *GetSessionBindingResponse) GetCurrentUntilUnixNs() uint64 {
 		return x.CurrentUntilUnixNs
 	}
 	return 0
+}
+
+func (x *GetSessionBindingResponse) GetPersonContained() bool {
+	if x != nil {
+		return x.PersonContained
+	}
+	return false
+}
+
+func (x *GetSessionBindingResponse) GetPersonHeld() bool {
+	if x != nil {
+		return x.PersonHeld
+	}
+	return false
 }
 
 type ListErasuresRequest struct {
@@ -11160,7 +11184,7 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x12FindEventsResponse\x12\x18\n" +
 	"\aindexes\x18\x01 \x03(\x04R\aindexes\x12#\n" +
 	"\rapply_version\x18\x02 \x01(\rR\fapplyVersion\x12#\n" +
-	"\rwhole_history\x18\x03 \x01(\bR\fwholeHistory\"\xdd\x01\n" +
+	"\rwhole_history\x18\x03 \x01(\bR\fwholeHistory\"\x8e\x02\n" +
 	"\x18GetSessionBindingRequest\x12!\n" +
 	"\fcollector_id\x18\x01 \x01(\tR\vcollectorId\x12\x1b\n" +
 	"\ttenant_id\x18\x02 \x01(\tR\btenantId\x12\x1d\n" +
@@ -11168,7 +11192,8 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"session_id\x18\x03 \x01(\tR\tsessionId\x12/\n" +
 	"\avantage\x18\x04 \x01(\x0e2\x15.proofline.v1.VantageR\avantage\x12\x19\n" +
 	"\bagent_id\x18\x05 \x01(\tR\aagentId\x12\x16\n" +
-	"\x06series\x18\x06 \x01(\tR\x06series\"\xbd\x03\n" +
+	"\x06series\x18\x06 \x01(\tR\x06series\x12/\n" +
+	"\x06person\x18\a \x01(\v2\x17.proofline.v1.PrincipalR\x06person\"\x89\x04\n" +
 	"\x19GetSessionBindingResponse\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\bR\x05known\x125\n" +
 	"\tinitiator\x18\x02 \x01(\v2\x17.proofline.v1.PrincipalR\tinitiator\x12*\n" +
@@ -11183,7 +11208,10 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"agentKnown\x12,\n" +
 	"\x12current_session_id\x18\n" +
 	" \x01(\tR\x10currentSessionId\x121\n" +
-	"\x15current_until_unix_ns\x18\v \x01(\x06R\x12currentUntilUnixNsB\f\n" +
+	"\x15current_until_unix_ns\x18\v \x01(\x06R\x12currentUntilUnixNs\x12)\n" +
+	"\x10person_contained\x18\f \x01(\bR\x0fpersonContained\x12\x1f\n" +
+	"\vperson_held\x18\r \x01(\bR\n" +
+	"personHeldB\f\n" +
 	"\n" +
 	"_has_calls\"N\n" +
 	"\x13ListErasuresRequest\x12!\n" +
@@ -12082,198 +12110,199 @@ var file_proofline_v1_api_proto_depIdxs = []int32{
 	54,  // 61: proofline.v1.GetCollectorHeadResponse.pseudonym_keys:type_name -> proofline.v1.PseudonymKeyList
 	70,  // 62: proofline.v1.FindEventsRequest.events:type_name -> proofline.v1.EventName
 	192, // 63: proofline.v1.GetSessionBindingRequest.vantage:type_name -> proofline.v1.Vantage
-	179, // 64: proofline.v1.GetSessionBindingResponse.initiator:type_name -> proofline.v1.Principal
-	76,  // 65: proofline.v1.ListErasuresResponse.erasures:type_name -> proofline.v1.ErasureSummary
-	79,  // 66: proofline.v1.GetCheckpointResponse.former:type_name -> proofline.v1.FormerCheckpoint
-	87,  // 67: proofline.v1.ListSessionsResponse.sessions:type_name -> proofline.v1.SessionSummary
-	179, // 68: proofline.v1.SessionSummary.initiator:type_name -> proofline.v1.Principal
-	87,  // 69: proofline.v1.ListSessionResponse.session:type_name -> proofline.v1.SessionSummary
-	193, // 70: proofline.v1.ListSessionResponse.members:type_name -> proofline.v1.SessionMember
-	168, // 71: proofline.v1.ListSessionResponse.statements:type_name -> proofline.v1.BatchStatement
-	164, // 72: proofline.v1.ListSessionResponse.last:type_name -> proofline.v1.ProvenEntry
-	164, // 73: proofline.v1.ProveOwnEntryResponse.entry:type_name -> proofline.v1.ProvenEntry
-	194, // 74: proofline.v1.GetSessionProofResponse.proof:type_name -> proofline.v1.SessionProof
-	195, // 75: proofline.v1.TraceLineageRequest.question:type_name -> proofline.v1.LineageQuestion
-	165, // 76: proofline.v1.TraceLineageRequest.kind:type_name -> proofline.v1.AccessKind
-	164, // 77: proofline.v1.GetRegistrationsResponse.registrations:type_name -> proofline.v1.ProvenEntry
-	196, // 78: proofline.v1.SubmitCommandRequest.command:type_name -> proofline.v1.SignedCommand
-	197, // 79: proofline.v1.ListAgentsRequest.state:type_name -> proofline.v1.AgentState
-	107, // 80: proofline.v1.ListAgentsResponse.agents:type_name -> proofline.v1.AgentSummary
-	197, // 81: proofline.v1.AgentSummary.state:type_name -> proofline.v1.AgentState
-	198, // 82: proofline.v1.AgentSummary.deployment:type_name -> proofline.v1.Deployment
-	110, // 83: proofline.v1.ListCollectorsResponse.collectors:type_name -> proofline.v1.CollectorSummary
-	191, // 84: proofline.v1.CollectorSummary.registration:type_name -> proofline.v1.RegisterCollector
-	113, // 85: proofline.v1.ListOperatorsResponse.operators:type_name -> proofline.v1.OperatorSummary
-	199, // 86: proofline.v1.OperatorSummary.operator:type_name -> proofline.v1.OperatorKey
-	200, // 87: proofline.v1.OperatorSummary.passkeys:type_name -> proofline.v1.RegisterPasskey
-	166, // 88: proofline.v1.ListGrantsResponse.grants:type_name -> proofline.v1.RoleGrant
-	122, // 89: proofline.v1.ClusterStatusResponse.nodes:type_name -> proofline.v1.NodeStatus
-	119, // 90: proofline.v1.ClusterStatusResponse.redundancy:type_name -> proofline.v1.Redundancy
-	118, // 91: proofline.v1.ClusterStatusResponse.clients:type_name -> proofline.v1.ClientStatus
-	201, // 92: proofline.v1.ClientStatus.roles:type_name -> proofline.v1.Role
-	120, // 93: proofline.v1.Redundancy.ended_logs:type_name -> proofline.v1.EndedLogCopies
-	1,   // 94: proofline.v1.Redundancy.last_backup_content:type_name -> proofline.v1.BackupContent
-	3,   // 95: proofline.v1.NodeStatus.role:type_name -> proofline.v1.NodeRole
-	128, // 96: proofline.v1.NodeStatus.payloads:type_name -> proofline.v1.PayloadProgress
-	127, // 97: proofline.v1.NodeStatus.unreached:type_name -> proofline.v1.Unreached
-	126, // 98: proofline.v1.NodeStatus.ending:type_name -> proofline.v1.EndingCertificate
-	125, // 99: proofline.v1.NodeStatus.diverged:type_name -> proofline.v1.Divergence
-	124, // 100: proofline.v1.NodeStatus.problems:type_name -> proofline.v1.HealthProblem
-	123, // 101: proofline.v1.NodeStatus.backups:type_name -> proofline.v1.BackupRecord
-	1,   // 102: proofline.v1.NodeStatus.last_backup_content:type_name -> proofline.v1.BackupContent
-	2,   // 103: proofline.v1.HealthProblem.effect:type_name -> proofline.v1.HealthEffect
-	129, // 104: proofline.v1.PayloadProgress.reached:type_name -> proofline.v1.PayloadReached
-	131, // 105: proofline.v1.ChangeMembershipRequest.add:type_name -> proofline.v1.Member
-	137, // 106: proofline.v1.GetCertificatesResponse.certificates:type_name -> proofline.v1.Certificate
-	140, // 107: proofline.v1.ListContainmentsResponse.containments:type_name -> proofline.v1.ContainmentSummary
-	202, // 108: proofline.v1.ContainmentSummary.action:type_name -> proofline.v1.ContainmentAction
-	188, // 109: proofline.v1.ContainmentSummary.targets:type_name -> proofline.v1.Target
-	203, // 110: proofline.v1.ContainmentSummary.in_use:type_name -> proofline.v1.IdentityInUse
-	44,  // 111: proofline.v1.ContainmentSummary.order:type_name -> proofline.v1.OperatorDecision
-	44,  // 112: proofline.v1.ContainmentSummary.release:type_name -> proofline.v1.OperatorDecision
-	188, // 113: proofline.v1.GetContainmentStatusRequest.subjects:type_name -> proofline.v1.Target
-	143, // 114: proofline.v1.GetContainmentStatusResponse.statuses:type_name -> proofline.v1.ContainmentStatus
-	144, // 115: proofline.v1.ContainmentStatus.containments:type_name -> proofline.v1.CoveringContainment
-	202, // 116: proofline.v1.CoveringContainment.action:type_name -> proofline.v1.ContainmentAction
-	204, // 117: proofline.v1.WatchContainmentResponse.containment:type_name -> proofline.v1.Containment
-	149, // 118: proofline.v1.ListOutletsResponse.outlets:type_name -> proofline.v1.OutletStatus
-	205, // 119: proofline.v1.OutletStatus.outlet:type_name -> proofline.v1.Outlet
-	206, // 120: proofline.v1.OutletStatus.state:type_name -> proofline.v1.OutletState
-	207, // 121: proofline.v1.OutletStatus.last:type_name -> proofline.v1.OutletDelivery
-	150, // 122: proofline.v1.OutletStatus.nodes:type_name -> proofline.v1.OutletReadiness
-	153, // 123: proofline.v1.ListDeliveriesResponse.deliveries:type_name -> proofline.v1.RecordedDelivery
-	154, // 124: proofline.v1.ListDeliveriesResponse.pending:type_name -> proofline.v1.PendingDelivery
-	207, // 125: proofline.v1.RecordedDelivery.delivery:type_name -> proofline.v1.OutletDelivery
-	208, // 126: proofline.v1.PendingDelivery.signal:type_name -> proofline.v1.Signal
-	140, // 127: proofline.v1.AfterContainmentResponse.containment:type_name -> proofline.v1.ContainmentSummary
-	157, // 128: proofline.v1.AfterContainmentResponse.entries:type_name -> proofline.v1.AfterEntry
-	158, // 129: proofline.v1.AfterEntry.carried_out:type_name -> proofline.v1.DeniedAction
-	158, // 130: proofline.v1.AfterEntry.ended:type_name -> proofline.v1.DeniedAction
-	192, // 131: proofline.v1.GetCallRequest.vantage:type_name -> proofline.v1.Vantage
-	180, // 132: proofline.v1.GetCallRequest.intent:type_name -> proofline.v1.ActionIntent
-	161, // 133: proofline.v1.GetCallResponse.calls:type_name -> proofline.v1.LoggedCall
-	4,   // 134: proofline.v1.LoggedCall.state:type_name -> proofline.v1.CallState
-	20,  // 135: proofline.v1.Ingest.OpenLane:input_type -> proofline.v1.OpenLaneRequest
-	23,  // 136: proofline.v1.Ingest.Append:input_type -> proofline.v1.AppendRequest
-	26,  // 137: proofline.v1.Ingest.Propose:input_type -> proofline.v1.ProposeRequest
-	33,  // 138: proofline.v1.Ingest.AwaitApprovals:input_type -> proofline.v1.AwaitApprovalsRequest
-	23,  // 139: proofline.v1.Ingest.AppendStream:input_type -> proofline.v1.AppendRequest
-	67,  // 140: proofline.v1.Ingest.GetCollectorHead:input_type -> proofline.v1.GetCollectorHeadRequest
-	72,  // 141: proofline.v1.Ingest.GetSessionBinding:input_type -> proofline.v1.GetSessionBindingRequest
-	74,  // 142: proofline.v1.Ingest.ListErasures:input_type -> proofline.v1.ListErasuresRequest
-	69,  // 143: proofline.v1.Ingest.FindEvents:input_type -> proofline.v1.FindEventsRequest
-	28,  // 144: proofline.v1.Ingest.CheckToken:input_type -> proofline.v1.CheckTokenRequest
-	159, // 145: proofline.v1.Ingest.GetCall:input_type -> proofline.v1.GetCallRequest
-	77,  // 146: proofline.v1.Audit.GetCheckpoint:input_type -> proofline.v1.GetCheckpointRequest
-	80,  // 147: proofline.v1.Audit.WatchCheckpoints:input_type -> proofline.v1.WatchCheckpointsRequest
-	81,  // 148: proofline.v1.Audit.GetEntry:input_type -> proofline.v1.GetEntryRequest
-	83,  // 149: proofline.v1.Audit.ReadEntries:input_type -> proofline.v1.ReadEntriesRequest
-	85,  // 150: proofline.v1.Audit.ListSessions:input_type -> proofline.v1.ListSessionsRequest
-	88,  // 151: proofline.v1.Audit.ListSession:input_type -> proofline.v1.ListSessionRequest
-	90,  // 152: proofline.v1.Audit.GetInclusionProof:input_type -> proofline.v1.GetInclusionProofRequest
-	92,  // 153: proofline.v1.Audit.ProveOwnEntry:input_type -> proofline.v1.ProveOwnEntryRequest
-	94,  // 154: proofline.v1.Audit.GetReceipt:input_type -> proofline.v1.GetReceiptRequest
-	96,  // 155: proofline.v1.Audit.GetConsistencyProof:input_type -> proofline.v1.GetConsistencyProofRequest
-	98,  // 156: proofline.v1.Audit.GetSessionProof:input_type -> proofline.v1.GetSessionProofRequest
-	35,  // 157: proofline.v1.Audit.GetFacts:input_type -> proofline.v1.GetFactsRequest
-	101, // 158: proofline.v1.Audit.GetRegistrations:input_type -> proofline.v1.GetRegistrationsRequest
-	100, // 159: proofline.v1.Audit.TraceLineage:input_type -> proofline.v1.TraceLineageRequest
-	209, // 160: proofline.v1.Audit.ReadTenantRecord:input_type -> proofline.v1.ReadTenantRecordRequest
-	210, // 161: proofline.v1.Audit.ListAttestations:input_type -> proofline.v1.ListAttestationsRequest
-	5,   // 162: proofline.v1.Logs.ListLogs:input_type -> proofline.v1.ListLogsRequest
-	8,   // 163: proofline.v1.Logs.PrepareSuccessor:input_type -> proofline.v1.PrepareSuccessorRequest
-	11,  // 164: proofline.v1.Logs.AdmitReader:input_type -> proofline.v1.AdmitReaderRequest
-	13,  // 165: proofline.v1.Logs.ProveRows:input_type -> proofline.v1.ProveRowsRequest
-	15,  // 166: proofline.v1.Logs.BeginBackup:input_type -> proofline.v1.BeginBackupRequest
-	17,  // 167: proofline.v1.Logs.ReadSignatures:input_type -> proofline.v1.ReadSignaturesRequest
-	103, // 168: proofline.v1.Control.SubmitCommand:input_type -> proofline.v1.SubmitCommandRequest
-	105, // 169: proofline.v1.Control.ListAgents:input_type -> proofline.v1.ListAgentsRequest
-	108, // 170: proofline.v1.Control.ListCollectors:input_type -> proofline.v1.ListCollectorsRequest
-	116, // 171: proofline.v1.Control.ClusterStatus:input_type -> proofline.v1.ClusterStatusRequest
-	37,  // 172: proofline.v1.Control.GetRules:input_type -> proofline.v1.GetRulesRequest
-	41,  // 173: proofline.v1.Control.ListApprovals:input_type -> proofline.v1.ListApprovalsRequest
-	45,  // 174: proofline.v1.Control.ListUnresolved:input_type -> proofline.v1.ListUnresolvedRequest
-	61,  // 175: proofline.v1.Control.ListServers:input_type -> proofline.v1.ListServersRequest
-	64,  // 176: proofline.v1.Control.ListTools:input_type -> proofline.v1.ListToolsRequest
-	59,  // 177: proofline.v1.Control.ListPurposes:input_type -> proofline.v1.ListPurposesRequest
-	49,  // 178: proofline.v1.Control.ListIncidents:input_type -> proofline.v1.ListIncidentsRequest
-	56,  // 179: proofline.v1.Control.ListHolds:input_type -> proofline.v1.ListHoldsRequest
-	138, // 180: proofline.v1.Control.ListContainments:input_type -> proofline.v1.ListContainmentsRequest
-	141, // 181: proofline.v1.Control.GetContainmentStatus:input_type -> proofline.v1.GetContainmentStatusRequest
-	145, // 182: proofline.v1.Control.WatchContainment:input_type -> proofline.v1.WatchContainmentRequest
-	147, // 183: proofline.v1.Control.ListOutlets:input_type -> proofline.v1.ListOutletsRequest
-	151, // 184: proofline.v1.Control.ListDeliveries:input_type -> proofline.v1.ListDeliveriesRequest
-	155, // 185: proofline.v1.Control.AfterContainment:input_type -> proofline.v1.AfterContainmentRequest
-	111, // 186: proofline.v1.Control.ListOperators:input_type -> proofline.v1.ListOperatorsRequest
-	114, // 187: proofline.v1.Control.ListGrants:input_type -> proofline.v1.ListGrantsRequest
-	130, // 188: proofline.v1.Control.ChangeMembership:input_type -> proofline.v1.ChangeMembershipRequest
-	133, // 189: proofline.v1.Control.PutCertificates:input_type -> proofline.v1.PutCertificatesRequest
-	135, // 190: proofline.v1.Control.GetCertificates:input_type -> proofline.v1.GetCertificatesRequest
-	30,  // 191: proofline.v1.Control.ListTokenKeys:input_type -> proofline.v1.ListTokenKeysRequest
-	53,  // 192: proofline.v1.Control.ListPseudonymKeys:input_type -> proofline.v1.ListPseudonymKeysRequest
-	21,  // 193: proofline.v1.Ingest.OpenLane:output_type -> proofline.v1.OpenLaneResponse
-	24,  // 194: proofline.v1.Ingest.Append:output_type -> proofline.v1.AppendResponse
-	27,  // 195: proofline.v1.Ingest.Propose:output_type -> proofline.v1.ProposeResponse
-	34,  // 196: proofline.v1.Ingest.AwaitApprovals:output_type -> proofline.v1.AwaitApprovalsResponse
-	24,  // 197: proofline.v1.Ingest.AppendStream:output_type -> proofline.v1.AppendResponse
-	68,  // 198: proofline.v1.Ingest.GetCollectorHead:output_type -> proofline.v1.GetCollectorHeadResponse
-	73,  // 199: proofline.v1.Ingest.GetSessionBinding:output_type -> proofline.v1.GetSessionBindingResponse
-	75,  // 200: proofline.v1.Ingest.ListErasures:output_type -> proofline.v1.ListErasuresResponse
-	71,  // 201: proofline.v1.Ingest.FindEvents:output_type -> proofline.v1.FindEventsResponse
-	29,  // 202: proofline.v1.Ingest.CheckToken:output_type -> proofline.v1.CheckTokenResponse
-	160, // 203: proofline.v1.Ingest.GetCall:output_type -> proofline.v1.GetCallResponse
-	78,  // 204: proofline.v1.Audit.GetCheckpoint:output_type -> proofline.v1.GetCheckpointResponse
-	78,  // 205: proofline.v1.Audit.WatchCheckpoints:output_type -> proofline.v1.GetCheckpointResponse
-	82,  // 206: proofline.v1.Audit.GetEntry:output_type -> proofline.v1.GetEntryResponse
-	84,  // 207: proofline.v1.Audit.ReadEntries:output_type -> proofline.v1.ReadEntriesResponse
-	86,  // 208: proofline.v1.Audit.ListSessions:output_type -> proofline.v1.ListSessionsResponse
-	89,  // 209: proofline.v1.Audit.ListSession:output_type -> proofline.v1.ListSessionResponse
-	91,  // 210: proofline.v1.Audit.GetInclusionProof:output_type -> proofline.v1.GetInclusionProofResponse
-	93,  // 211: proofline.v1.Audit.ProveOwnEntry:output_type -> proofline.v1.ProveOwnEntryResponse
-	95,  // 212: proofline.v1.Audit.GetReceipt:output_type -> proofline.v1.GetReceiptResponse
-	97,  // 213: proofline.v1.Audit.GetConsistencyProof:output_type -> proofline.v1.GetConsistencyProofResponse
-	99,  // 214: proofline.v1.Audit.GetSessionProof:output_type -> proofline.v1.GetSessionProofResponse
-	36,  // 215: proofline.v1.Audit.GetFacts:output_type -> proofline.v1.GetFactsResponse
-	102, // 216: proofline.v1.Audit.GetRegistrations:output_type -> proofline.v1.GetRegistrationsResponse
-	211, // 217: proofline.v1.Audit.TraceLineage:output_type -> proofline.v1.LineagePage
-	212, // 218: proofline.v1.Audit.ReadTenantRecord:output_type -> proofline.v1.TenantRecordPage
-	213, // 219: proofline.v1.Audit.ListAttestations:output_type -> proofline.v1.ListAttestationsResponse
-	6,   // 220: proofline.v1.Logs.ListLogs:output_type -> proofline.v1.ListLogsResponse
-	9,   // 221: proofline.v1.Logs.PrepareSuccessor:output_type -> proofline.v1.PrepareSuccessorResponse
-	12,  // 222: proofline.v1.Logs.AdmitReader:output_type -> proofline.v1.AdmitReaderResponse
-	14,  // 223: proofline.v1.Logs.ProveRows:output_type -> proofline.v1.ProveRowsResponse
-	16,  // 224: proofline.v1.Logs.BeginBackup:output_type -> proofline.v1.BeginBackupResponse
-	18,  // 225: proofline.v1.Logs.ReadSignatures:output_type -> proofline.v1.SignaturesPage
-	104, // 226: proofline.v1.Control.SubmitCommand:output_type -> proofline.v1.SubmitCommandResponse
-	106, // 227: proofline.v1.Control.ListAgents:output_type -> proofline.v1.ListAgentsResponse
-	109, // 228: proofline.v1.Control.ListCollectors:output_type -> proofline.v1.ListCollectorsResponse
-	117, // 229: proofline.v1.Control.ClusterStatus:output_type -> proofline.v1.ClusterStatusResponse
-	38,  // 230: proofline.v1.Control.GetRules:output_type -> proofline.v1.GetRulesResponse
-	42,  // 231: proofline.v1.Control.ListApprovals:output_type -> proofline.v1.ListApprovalsResponse
-	46,  // 232: proofline.v1.Control.ListUnresolved:output_type -> proofline.v1.ListUnresolvedResponse
-	62,  // 233: proofline.v1.Control.ListServers:output_type -> proofline.v1.ListServersResponse
-	65,  // 234: proofline.v1.Control.ListTools:output_type -> proofline.v1.ListToolsResponse
-	60,  // 235: proofline.v1.Control.ListPurposes:output_type -> proofline.v1.ListPurposesResponse
-	50,  // 236: proofline.v1.Control.ListIncidents:output_type -> proofline.v1.ListIncidentsResponse
-	57,  // 237: proofline.v1.Control.ListHolds:output_type -> proofline.v1.ListHoldsResponse
-	139, // 238: proofline.v1.Control.ListContainments:output_type -> proofline.v1.ListContainmentsResponse
-	142, // 239: proofline.v1.Control.GetContainmentStatus:output_type -> proofline.v1.GetContainmentStatusResponse
-	146, // 240: proofline.v1.Control.WatchContainment:output_type -> proofline.v1.WatchContainmentResponse
-	148, // 241: proofline.v1.Control.ListOutlets:output_type -> proofline.v1.ListOutletsResponse
-	152, // 242: proofline.v1.Control.ListDeliveries:output_type -> proofline.v1.ListDeliveriesResponse
-	156, // 243: proofline.v1.Control.AfterContainment:output_type -> proofline.v1.AfterContainmentResponse
-	112, // 244: proofline.v1.Control.ListOperators:output_type -> proofline.v1.ListOperatorsResponse
-	115, // 245: proofline.v1.Control.ListGrants:output_type -> proofline.v1.ListGrantsResponse
-	132, // 246: proofline.v1.Control.ChangeMembership:output_type -> proofline.v1.ChangeMembershipResponse
-	134, // 247: proofline.v1.Control.PutCertificates:output_type -> proofline.v1.PutCertificatesResponse
-	136, // 248: proofline.v1.Control.GetCertificates:output_type -> proofline.v1.GetCertificatesResponse
-	31,  // 249: proofline.v1.Control.ListTokenKeys:output_type -> proofline.v1.ListTokenKeysResponse
-	54,  // 250: proofline.v1.Control.ListPseudonymKeys:output_type -> proofline.v1.PseudonymKeyList
-	193, // [193:251] is the sub-list for method output_type
-	135, // [135:193] is the sub-list for method input_type
-	135, // [135:135] is the sub-list for extension type_name
-	135, // [135:135] is the sub-list for extension extendee
-	0,   // [0:135] is the sub-list for field type_name
+	179, // 64: proofline.v1.GetSessionBindingRequest.person:type_name -> proofline.v1.Principal
+	179, // 65: proofline.v1.GetSessionBindingResponse.initiator:type_name -> proofline.v1.Principal
+	76,  // 66: proofline.v1.ListErasuresResponse.erasures:type_name -> proofline.v1.ErasureSummary
+	79,  // 67: proofline.v1.GetCheckpointResponse.former:type_name -> proofline.v1.FormerCheckpoint
+	87,  // 68: proofline.v1.ListSessionsResponse.sessions:type_name -> proofline.v1.SessionSummary
+	179, // 69: proofline.v1.SessionSummary.initiator:type_name -> proofline.v1.Principal
+	87,  // 70: proofline.v1.ListSessionResponse.session:type_name -> proofline.v1.SessionSummary
+	193, // 71: proofline.v1.ListSessionResponse.members:type_name -> proofline.v1.SessionMember
+	168, // 72: proofline.v1.ListSessionResponse.statements:type_name -> proofline.v1.BatchStatement
+	164, // 73: proofline.v1.ListSessionResponse.last:type_name -> proofline.v1.ProvenEntry
+	164, // 74: proofline.v1.ProveOwnEntryResponse.entry:type_name -> proofline.v1.ProvenEntry
+	194, // 75: proofline.v1.GetSessionProofResponse.proof:type_name -> proofline.v1.SessionProof
+	195, // 76: proofline.v1.TraceLineageRequest.question:type_name -> proofline.v1.LineageQuestion
+	165, // 77: proofline.v1.TraceLineageRequest.kind:type_name -> proofline.v1.AccessKind
+	164, // 78: proofline.v1.GetRegistrationsResponse.registrations:type_name -> proofline.v1.ProvenEntry
+	196, // 79: proofline.v1.SubmitCommandRequest.command:type_name -> proofline.v1.SignedCommand
+	197, // 80: proofline.v1.ListAgentsRequest.state:type_name -> proofline.v1.AgentState
+	107, // 81: proofline.v1.ListAgentsResponse.agents:type_name -> proofline.v1.AgentSummary
+	197, // 82: proofline.v1.AgentSummary.state:type_name -> proofline.v1.AgentState
+	198, // 83: proofline.v1.AgentSummary.deployment:type_name -> proofline.v1.Deployment
+	110, // 84: proofline.v1.ListCollectorsResponse.collectors:type_name -> proofline.v1.CollectorSummary
+	191, // 85: proofline.v1.CollectorSummary.registration:type_name -> proofline.v1.RegisterCollector
+	113, // 86: proofline.v1.ListOperatorsResponse.operators:type_name -> proofline.v1.OperatorSummary
+	199, // 87: proofline.v1.OperatorSummary.operator:type_name -> proofline.v1.OperatorKey
+	200, // 88: proofline.v1.OperatorSummary.passkeys:type_name -> proofline.v1.RegisterPasskey
+	166, // 89: proofline.v1.ListGrantsResponse.grants:type_name -> proofline.v1.RoleGrant
+	122, // 90: proofline.v1.ClusterStatusResponse.nodes:type_name -> proofline.v1.NodeStatus
+	119, // 91: proofline.v1.ClusterStatusResponse.redundancy:type_name -> proofline.v1.Redundancy
+	118, // 92: proofline.v1.ClusterStatusResponse.clients:type_name -> proofline.v1.ClientStatus
+	201, // 93: proofline.v1.ClientStatus.roles:type_name -> proofline.v1.Role
+	120, // 94: proofline.v1.Redundancy.ended_logs:type_name -> proofline.v1.EndedLogCopies
+	1,   // 95: proofline.v1.Redundancy.last_backup_content:type_name -> proofline.v1.BackupContent
+	3,   // 96: proofline.v1.NodeStatus.role:type_name -> proofline.v1.NodeRole
+	128, // 97: proofline.v1.NodeStatus.payloads:type_name -> proofline.v1.PayloadProgress
+	127, // 98: proofline.v1.NodeStatus.unreached:type_name -> proofline.v1.Unreached
+	126, // 99: proofline.v1.NodeStatus.ending:type_name -> proofline.v1.EndingCertificate
+	125, // 100: proofline.v1.NodeStatus.diverged:type_name -> proofline.v1.Divergence
+	124, // 101: proofline.v1.NodeStatus.problems:type_name -> proofline.v1.HealthProblem
+	123, // 102: proofline.v1.NodeStatus.backups:type_name -> proofline.v1.BackupRecord
+	1,   // 103: proofline.v1.NodeStatus.last_backup_content:type_name -> proofline.v1.BackupContent
+	2,   // 104: proofline.v1.HealthProblem.effect:type_name -> proofline.v1.HealthEffect
+	129, // 105: proofline.v1.PayloadProgress.reached:type_name -> proofline.v1.PayloadReached
+	131, // 106: proofline.v1.ChangeMembershipRequest.add:type_name -> proofline.v1.Member
+	137, // 107: proofline.v1.GetCertificatesResponse.certificates:type_name -> proofline.v1.Certificate
+	140, // 108: proofline.v1.ListContainmentsResponse.containments:type_name -> proofline.v1.ContainmentSummary
+	202, // 109: proofline.v1.ContainmentSummary.action:type_name -> proofline.v1.ContainmentAction
+	188, // 110: proofline.v1.ContainmentSummary.targets:type_name -> proofline.v1.Target
+	203, // 111: proofline.v1.ContainmentSummary.in_use:type_name -> proofline.v1.IdentityInUse
+	44,  // 112: proofline.v1.ContainmentSummary.order:type_name -> proofline.v1.OperatorDecision
+	44,  // 113: proofline.v1.ContainmentSummary.release:type_name -> proofline.v1.OperatorDecision
+	188, // 114: proofline.v1.GetContainmentStatusRequest.subjects:type_name -> proofline.v1.Target
+	143, // 115: proofline.v1.GetContainmentStatusResponse.statuses:type_name -> proofline.v1.ContainmentStatus
+	144, // 116: proofline.v1.ContainmentStatus.containments:type_name -> proofline.v1.CoveringContainment
+	202, // 117: proofline.v1.CoveringContainment.action:type_name -> proofline.v1.ContainmentAction
+	204, // 118: proofline.v1.WatchContainmentResponse.containment:type_name -> proofline.v1.Containment
+	149, // 119: proofline.v1.ListOutletsResponse.outlets:type_name -> proofline.v1.OutletStatus
+	205, // 120: proofline.v1.OutletStatus.outlet:type_name -> proofline.v1.Outlet
+	206, // 121: proofline.v1.OutletStatus.state:type_name -> proofline.v1.OutletState
+	207, // 122: proofline.v1.OutletStatus.last:type_name -> proofline.v1.OutletDelivery
+	150, // 123: proofline.v1.OutletStatus.nodes:type_name -> proofline.v1.OutletReadiness
+	153, // 124: proofline.v1.ListDeliveriesResponse.deliveries:type_name -> proofline.v1.RecordedDelivery
+	154, // 125: proofline.v1.ListDeliveriesResponse.pending:type_name -> proofline.v1.PendingDelivery
+	207, // 126: proofline.v1.RecordedDelivery.delivery:type_name -> proofline.v1.OutletDelivery
+	208, // 127: proofline.v1.PendingDelivery.signal:type_name -> proofline.v1.Signal
+	140, // 128: proofline.v1.AfterContainmentResponse.containment:type_name -> proofline.v1.ContainmentSummary
+	157, // 129: proofline.v1.AfterContainmentResponse.entries:type_name -> proofline.v1.AfterEntry
+	158, // 130: proofline.v1.AfterEntry.carried_out:type_name -> proofline.v1.DeniedAction
+	158, // 131: proofline.v1.AfterEntry.ended:type_name -> proofline.v1.DeniedAction
+	192, // 132: proofline.v1.GetCallRequest.vantage:type_name -> proofline.v1.Vantage
+	180, // 133: proofline.v1.GetCallRequest.intent:type_name -> proofline.v1.ActionIntent
+	161, // 134: proofline.v1.GetCallResponse.calls:type_name -> proofline.v1.LoggedCall
+	4,   // 135: proofline.v1.LoggedCall.state:type_name -> proofline.v1.CallState
+	20,  // 136: proofline.v1.Ingest.OpenLane:input_type -> proofline.v1.OpenLaneRequest
+	23,  // 137: proofline.v1.Ingest.Append:input_type -> proofline.v1.AppendRequest
+	26,  // 138: proofline.v1.Ingest.Propose:input_type -> proofline.v1.ProposeRequest
+	33,  // 139: proofline.v1.Ingest.AwaitApprovals:input_type -> proofline.v1.AwaitApprovalsRequest
+	23,  // 140: proofline.v1.Ingest.AppendStream:input_type -> proofline.v1.AppendRequest
+	67,  // 141: proofline.v1.Ingest.GetCollectorHead:input_type -> proofline.v1.GetCollectorHeadRequest
+	72,  // 142: proofline.v1.Ingest.GetSessionBinding:input_type -> proofline.v1.GetSessionBindingRequest
+	74,  // 143: proofline.v1.Ingest.ListErasures:input_type -> proofline.v1.ListErasuresRequest
+	69,  // 144: proofline.v1.Ingest.FindEvents:input_type -> proofline.v1.FindEventsRequest
+	28,  // 145: proofline.v1.Ingest.CheckToken:input_type -> proofline.v1.CheckTokenRequest
+	159, // 146: proofline.v1.Ingest.GetCall:input_type -> proofline.v1.GetCallRequest
+	77,  // 147: proofline.v1.Audit.GetCheckpoint:input_type -> proofline.v1.GetCheckpointRequest
+	80,  // 148: proofline.v1.Audit.WatchCheckpoints:input_type -> proofline.v1.WatchCheckpointsRequest
+	81,  // 149: proofline.v1.Audit.GetEntry:input_type -> proofline.v1.GetEntryRequest
+	83,  // 150: proofline.v1.Audit.ReadEntries:input_type -> proofline.v1.ReadEntriesRequest
+	85,  // 151: proofline.v1.Audit.ListSessions:input_type -> proofline.v1.ListSessionsRequest
+	88,  // 152: proofline.v1.Audit.ListSession:input_type -> proofline.v1.ListSessionRequest
+	90,  // 153: proofline.v1.Audit.GetInclusionProof:input_type -> proofline.v1.GetInclusionProofRequest
+	92,  // 154: proofline.v1.Audit.ProveOwnEntry:input_type -> proofline.v1.ProveOwnEntryRequest
+	94,  // 155: proofline.v1.Audit.GetReceipt:input_type -> proofline.v1.GetReceiptRequest
+	96,  // 156: proofline.v1.Audit.GetConsistencyProof:input_type -> proofline.v1.GetConsistencyProofRequest
+	98,  // 157: proofline.v1.Audit.GetSessionProof:input_type -> proofline.v1.GetSessionProofRequest
+	35,  // 158: proofline.v1.Audit.GetFacts:input_type -> proofline.v1.GetFactsRequest
+	101, // 159: proofline.v1.Audit.GetRegistrations:input_type -> proofline.v1.GetRegistrationsRequest
+	100, // 160: proofline.v1.Audit.TraceLineage:input_type -> proofline.v1.TraceLineageRequest
+	209, // 161: proofline.v1.Audit.ReadTenantRecord:input_type -> proofline.v1.ReadTenantRecordRequest
+	210, // 162: proofline.v1.Audit.ListAttestations:input_type -> proofline.v1.ListAttestationsRequest
+	5,   // 163: proofline.v1.Logs.ListLogs:input_type -> proofline.v1.ListLogsRequest
+	8,   // 164: proofline.v1.Logs.PrepareSuccessor:input_type -> proofline.v1.PrepareSuccessorRequest
+	11,  // 165: proofline.v1.Logs.AdmitReader:input_type -> proofline.v1.AdmitReaderRequest
+	13,  // 166: proofline.v1.Logs.ProveRows:input_type -> proofline.v1.ProveRowsRequest
+	15,  // 167: proofline.v1.Logs.BeginBackup:input_type -> proofline.v1.BeginBackupRequest
+	17,  // 168: proofline.v1.Logs.ReadSignatures:input_type -> proofline.v1.ReadSignaturesRequest
+	103, // 169: proofline.v1.Control.SubmitCommand:input_type -> proofline.v1.SubmitCommandRequest
+	105, // 170: proofline.v1.Control.ListAgents:input_type -> proofline.v1.ListAgentsRequest
+	108, // 171: proofline.v1.Control.ListCollectors:input_type -> proofline.v1.ListCollectorsRequest
+	116, // 172: proofline.v1.Control.ClusterStatus:input_type -> proofline.v1.ClusterStatusRequest
+	37,  // 173: proofline.v1.Control.GetRules:input_type -> proofline.v1.GetRulesRequest
+	41,  // 174: proofline.v1.Control.ListApprovals:input_type -> proofline.v1.ListApprovalsRequest
+	45,  // 175: proofline.v1.Control.ListUnresolved:input_type -> proofline.v1.ListUnresolvedRequest
+	61,  // 176: proofline.v1.Control.ListServers:input_type -> proofline.v1.ListServersRequest
+	64,  // 177: proofline.v1.Control.ListTools:input_type -> proofline.v1.ListToolsRequest
+	59,  // 178: proofline.v1.Control.ListPurposes:input_type -> proofline.v1.ListPurposesRequest
+	49,  // 179: proofline.v1.Control.ListIncidents:input_type -> proofline.v1.ListIncidentsRequest
+	56,  // 180: proofline.v1.Control.ListHolds:input_type -> proofline.v1.ListHoldsRequest
+	138, // 181: proofline.v1.Control.ListContainments:input_type -> proofline.v1.ListContainmentsRequest
+	141, // 182: proofline.v1.Control.GetContainmentStatus:input_type -> proofline.v1.GetContainmentStatusRequest
+	145, // 183: proofline.v1.Control.WatchContainment:input_type -> proofline.v1.WatchContainmentRequest
+	147, // 184: proofline.v1.Control.ListOutlets:input_type -> proofline.v1.ListOutletsRequest
+	151, // 185: proofline.v1.Control.ListDeliveries:input_type -> proofline.v1.ListDeliveriesRequest
+	155, // 186: proofline.v1.Control.AfterContainment:input_type -> proofline.v1.AfterContainmentRequest
+	111, // 187: proofline.v1.Control.ListOperators:input_type -> proofline.v1.ListOperatorsRequest
+	114, // 188: proofline.v1.Control.ListGrants:input_type -> proofline.v1.ListGrantsRequest
+	130, // 189: proofline.v1.Control.ChangeMembership:input_type -> proofline.v1.ChangeMembershipRequest
+	133, // 190: proofline.v1.Control.PutCertificates:input_type -> proofline.v1.PutCertificatesRequest
+	135, // 191: proofline.v1.Control.GetCertificates:input_type -> proofline.v1.GetCertificatesRequest
+	30,  // 192: proofline.v1.Control.ListTokenKeys:input_type -> proofline.v1.ListTokenKeysRequest
+	53,  // 193: proofline.v1.Control.ListPseudonymKeys:input_type -> proofline.v1.ListPseudonymKeysRequest
+	21,  // 194: proofline.v1.Ingest.OpenLane:output_type -> proofline.v1.OpenLaneResponse
+	24,  // 195: proofline.v1.Ingest.Append:output_type -> proofline.v1.AppendResponse
+	27,  // 196: proofline.v1.Ingest.Propose:output_type -> proofline.v1.ProposeResponse
+	34,  // 197: proofline.v1.Ingest.AwaitApprovals:output_type -> proofline.v1.AwaitApprovalsResponse
+	24,  // 198: proofline.v1.Ingest.AppendStream:output_type -> proofline.v1.AppendResponse
+	68,  // 199: proofline.v1.Ingest.GetCollectorHead:output_type -> proofline.v1.GetCollectorHeadResponse
+	73,  // 200: proofline.v1.Ingest.GetSessionBinding:output_type -> proofline.v1.GetSessionBindingResponse
+	75,  // 201: proofline.v1.Ingest.ListErasures:output_type -> proofline.v1.ListErasuresResponse
+	71,  // 202: proofline.v1.Ingest.FindEvents:output_type -> proofline.v1.FindEventsResponse
+	29,  // 203: proofline.v1.Ingest.CheckToken:output_type -> proofline.v1.CheckTokenResponse
+	160, // 204: proofline.v1.Ingest.GetCall:output_type -> proofline.v1.GetCallResponse
+	78,  // 205: proofline.v1.Audit.GetCheckpoint:output_type -> proofline.v1.GetCheckpointResponse
+	78,  // 206: proofline.v1.Audit.WatchCheckpoints:output_type -> proofline.v1.GetCheckpointResponse
+	82,  // 207: proofline.v1.Audit.GetEntry:output_type -> proofline.v1.GetEntryResponse
+	84,  // 208: proofline.v1.Audit.ReadEntries:output_type -> proofline.v1.ReadEntriesResponse
+	86,  // 209: proofline.v1.Audit.ListSessions:output_type -> proofline.v1.ListSessionsResponse
+	89,  // 210: proofline.v1.Audit.ListSession:output_type -> proofline.v1.ListSessionResponse
+	91,  // 211: proofline.v1.Audit.GetInclusionProof:output_type -> proofline.v1.GetInclusionProofResponse
+	93,  // 212: proofline.v1.Audit.ProveOwnEntry:output_type -> proofline.v1.ProveOwnEntryResponse
+	95,  // 213: proofline.v1.Audit.GetReceipt:output_type -> proofline.v1.GetReceiptResponse
+	97,  // 214: proofline.v1.Audit.GetConsistencyProof:output_type -> proofline.v1.GetConsistencyProofResponse
+	99,  // 215: proofline.v1.Audit.GetSessionProof:output_type -> proofline.v1.GetSessionProofResponse
+	36,  // 216: proofline.v1.Audit.GetFacts:output_type -> proofline.v1.GetFactsResponse
+	102, // 217: proofline.v1.Audit.GetRegistrations:output_type -> proofline.v1.GetRegistrationsResponse
+	211, // 218: proofline.v1.Audit.TraceLineage:output_type -> proofline.v1.LineagePage
+	212, // 219: proofline.v1.Audit.ReadTenantRecord:output_type -> proofline.v1.TenantRecordPage
+	213, // 220: proofline.v1.Audit.ListAttestations:output_type -> proofline.v1.ListAttestationsResponse
+	6,   // 221: proofline.v1.Logs.ListLogs:output_type -> proofline.v1.ListLogsResponse
+	9,   // 222: proofline.v1.Logs.PrepareSuccessor:output_type -> proofline.v1.PrepareSuccessorResponse
+	12,  // 223: proofline.v1.Logs.AdmitReader:output_type -> proofline.v1.AdmitReaderResponse
+	14,  // 224: proofline.v1.Logs.ProveRows:output_type -> proofline.v1.ProveRowsResponse
+	16,  // 225: proofline.v1.Logs.BeginBackup:output_type -> proofline.v1.BeginBackupResponse
+	18,  // 226: proofline.v1.Logs.ReadSignatures:output_type -> proofline.v1.SignaturesPage
+	104, // 227: proofline.v1.Control.SubmitCommand:output_type -> proofline.v1.SubmitCommandResponse
+	106, // 228: proofline.v1.Control.ListAgents:output_type -> proofline.v1.ListAgentsResponse
+	109, // 229: proofline.v1.Control.ListCollectors:output_type -> proofline.v1.ListCollectorsResponse
+	117, // 230: proofline.v1.Control.ClusterStatus:output_type -> proofline.v1.ClusterStatusResponse
+	38,  // 231: proofline.v1.Control.GetRules:output_type -> proofline.v1.GetRulesResponse
+	42,  // 232: proofline.v1.Control.ListApprovals:output_type -> proofline.v1.ListApprovalsResponse
+	46,  // 233: proofline.v1.Control.ListUnresolved:output_type -> proofline.v1.ListUnresolvedResponse
+	62,  // 234: proofline.v1.Control.ListServers:output_type -> proofline.v1.ListServersResponse
+	65,  // 235: proofline.v1.Control.ListTools:output_type -> proofline.v1.ListToolsResponse
+	60,  // 236: proofline.v1.Control.ListPurposes:output_type -> proofline.v1.ListPurposesResponse
+	50,  // 237: proofline.v1.Control.ListIncidents:output_type -> proofline.v1.ListIncidentsResponse
+	57,  // 238: proofline.v1.Control.ListHolds:output_type -> proofline.v1.ListHoldsResponse
+	139, // 239: proofline.v1.Control.ListContainments:output_type -> proofline.v1.ListContainmentsResponse
+	142, // 240: proofline.v1.Control.GetContainmentStatus:output_type -> proofline.v1.GetContainmentStatusResponse
+	146, // 241: proofline.v1.Control.WatchContainment:output_type -> proofline.v1.WatchContainmentResponse
+	148, // 242: proofline.v1.Control.ListOutlets:output_type -> proofline.v1.ListOutletsResponse
+	152, // 243: proofline.v1.Control.ListDeliveries:output_type -> proofline.v1.ListDeliveriesResponse
+	156, // 244: proofline.v1.Control.AfterContainment:output_type -> proofline.v1.AfterContainmentResponse
+	112, // 245: proofline.v1.Control.ListOperators:output_type -> proofline.v1.ListOperatorsResponse
+	115, // 246: proofline.v1.Control.ListGrants:output_type -> proofline.v1.ListGrantsResponse
+	132, // 247: proofline.v1.Control.ChangeMembership:output_type -> proofline.v1.ChangeMembershipResponse
+	134, // 248: proofline.v1.Control.PutCertificates:output_type -> proofline.v1.PutCertificatesResponse
+	136, // 249: proofline.v1.Control.GetCertificates:output_type -> proofline.v1.GetCertificatesResponse
+	31,  // 250: proofline.v1.Control.ListTokenKeys:output_type -> proofline.v1.ListTokenKeysResponse
+	54,  // 251: proofline.v1.Control.ListPseudonymKeys:output_type -> proofline.v1.PseudonymKeyList
+	194, // [194:252] is the sub-list for method output_type
+	136, // [136:194] is the sub-list for method input_type
+	136, // [136:136] is the sub-list for extension type_name
+	136, // [136:136] is the sub-list for extension extendee
+	0,   // [0:136] is the sub-list for field type_name
 }
 
 func init() { file_proofline_v1_api_proto_init() }

@@ -26,6 +26,13 @@ pub(crate) fn minor(value: &Value, minor_units: u64) -> Option<i128> {
         return None;
     }
 
+    // Much of the world writes 1200 as `1.200`, and only some currencies have three decimals.
+    let is_grouped =
+        fraction.len() == 3 && (1..=3).contains(&whole.len()) && !whole.starts_with('0');
+    if value.is_string() && is_grouped && minor_units < 1_000 {
+        return None;
+    }
+
     // The amount is `units` times ten to `power`. It is computed in integers, because a float would
     // lose digits.
     let significant = digits.trim_start_matches('0');

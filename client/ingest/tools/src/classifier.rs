@@ -86,6 +86,7 @@ impl UnreadableValue {
         let problem = match place.values(seen).as_slice() {
             _ if place.is_missing(seen) => "is missing".to_owned(),
             _ if place.is_ambiguous(seen) => "is given twice, in different case".to_owned(),
+            _ if place.has_gap(seen) || place.elements(seen).is_empty() => "is missing".to_owned(),
             [count] if **count == 0 => "is 0, which a tool may take for no limit".to_owned(),
             values => {
                 let text = values

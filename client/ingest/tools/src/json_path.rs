@@ -165,6 +165,16 @@ impl JsonPath {
         })
     }
 
+    /// Returns whether some element of a list on the way has no value at the place.
+    pub(crate) fn has_gap(&self, call: &CallValues<'_>) -> bool {
+        let is_absent = |value: &&Value| value.is_null() || value.as_str() == Some("");
+        self.steps.iter().enumerate().any(|(depth, step)| {
+            let holders = self.parent(depth).elements(call);
+            let lacks_step = |holder: &&Value| inside(holder, step).iter().all(is_absent);
+            step.parse::<isize>().is_err() && holders.len() > 1 && holders.iter().any(lacks_step)
+        })
+    }
+
     /// Returns whether a member on the way has a twin that differs only in case. Some tools would
     /// read the other.
     pub(crate) fn is_ambiguous(&self, call: &CallValues<'_>) -> bool {

@@ -199,7 +199,7 @@ pub async fn operator_registration(
         other_subjects.retain(|it| is_pseudonym(it) && *it != operator.subject);
     }
     if !other_subjects.is_empty()
-        && !Feature::ApproverPseudonyms.is_in(crate::rules::apply_version(connection).await?)
+        && !Feature::ApproverPseudonyms.is_in(connection.apply_version().await?)
     {
         other_subjects.clear();
     }

@@ -146,3 +146,58 @@ async fn upgrade_names_maps_without_units_and_collectors_without_maps() {
         assert!(warnings.contains(expected), "{warnings}");
     }
 }
+
+/// Registers a collector, and returns a function that has it run `true` as a call.
+fn proposer(kit: &Kit) -> impl Fn(&str) -> std::process::Output {
+    let key = kit.path("command.key");
+    kit.json(&["access", "keys", "generate", &key]);
+    let register = format!(
+        "access collector register command --key {key} --spiffe-id spiffe://proofline.local/admin \
+         --vantage self-reported"
+    );
+    kit.sign("alice", &Vec::from_iter(register.split(' ')));
+
+    move |call| {
+        let line = format!(
+            "event propose --collector command --key {key} --tenant acme --session s --agent a \
+             --person p {call} -- true"
+        );
+        kit.typed("admin", &line)
+    }
+}
+
+#[test]
+fn upgrade_names_the_rules_that_fail_to_evaluate() {
+    let kit = Kit::with_apply_version(6);
+    kit.activate(&[&kit.write(
+        "rules.cedar",
+        r#"@id("overflows") @containment("deny") @severity("high")
+        forbid(principal, action in Action::"intent", resource)
+        when { context.session_calls * 9223372036854775807 * 2 > 0 };"#,
+    )]);
+    expect(&proposer(&kit)("--tool pay"), 0, "");
+
+    let warnings = kit.upgrade();
+    assert!(
+        warnings.contains("rule overflows has failed to evaluate on 1 "),
+        "{warnings}"
+    );
+}
+
+#[test]
+fn proposed_read_keeps_its_share_of_a_limit_after_it_succeeds() {
+    let kit = Kit::start();
+    let rules = kit.write(
+        "rules.cedar",
+        r#"@id("reads") @containment("deny") @severity("high")
+        forbid(principal, action in Action::"intent", resource)
+        when { context.person_records_day > 100 };"#,
+    );
+    let map = "tool.list = { records = 'result.rows', requested_records = 'arguments.limit' }";
+    kit.activate(&[&rules, "--tools", &kit.write("crm.toml", map)]);
+
+    let propose = proposer(&kit);
+    let read = r#"--tool list --arguments {"limit":60}"#;
+    expect(&propose(read), 0, "");
+    expect(&propose(read), 6, "denied by reads");
+}

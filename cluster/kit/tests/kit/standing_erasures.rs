@@ -154,7 +154,7 @@ async fn upgrade_lists_earlier_orders_and_holds_and_leaves_them_alone() {
     let warnings = it.kit.upgrade();
     assert!(
         warnings.contains("release hold 1, and then erase again")
-            && warnings.contains("hold 1 outlasts the release of containment 1"),
+            && warnings.contains("add --with-hold, or hold 1 will stay"),
         "{warnings}"
     );
 

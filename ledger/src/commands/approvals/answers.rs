@@ -115,6 +115,9 @@ fn resolve(
     row.expires_unix_ns = request.expires_unix_ns;
     row.resolved_index = index.0;
     row.is_confirmation = request.confirmation;
+    if Feature::ApproverRevocation.is_in(version) {
+        row.signers = Vec::from_iter(signed.signatures.iter().map(|it| it.operator_id.clone()));
+    }
     row.scope_until_unix_ns = request.scope_until_unix_ns;
     list(tx.writes, &key, previous, &row);
     tx.writes.put(Table::Approvals, key, &row);

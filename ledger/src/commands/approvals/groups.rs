@@ -126,6 +126,26 @@ impl Rows<'_, '_> {
         Ok(all)
     }
 
+    /// Returns whether a signer of an approval has been revoked since, or has left their group.
+    pub(super) fn has_lost_approver(&self, approval: &ApprovalRow) -> Result<bool, StoreFault> {
+        let signers = approval.signers.iter().map(|id| (id, None));
+        let members = approval
+            .approvers
+            .iter()
+            .map(|it| (&it.operator_id, Some(&it.group)));
+        for (operator, group) in signers.chain(members) {
+            let counts = |it: &Credential| group.is_none_or(|group| it.groups.contains(group));
+            if !self
+                .credentials(operator, &approval.tenant_id)?
+                .iter()
+                .any(counts)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns the id and the subjects of an approver. Two who share one of those are one person.
     fn names(&self, approver: &v1::Approver, tenant: &str) -> Result<BTreeSet<String>, StoreFault> {
         let subjects = self

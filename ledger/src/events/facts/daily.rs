@@ -18,9 +18,10 @@ use super::add;
 use super::call_totals::{CallRow, CallTotals, Increase};
 use super::day_counters::{self, AgentCounters, CounterChange};
 use super::intents::IntentRecord;
-use crate::ids::EntryIndex;
+use crate::ids::{EntryIndex, UnixNanos};
 use crate::limits::{COUNT_MAX, EVENT_LIST_MAX};
 use crate::model::act::EventSummary;
+use crate::model::event::is_unasked;
 use crate::state::Tx;
 use crate::storage::key::RowKey;
 use crate::storage::sets;
@@ -100,11 +101,18 @@ impl DailyUpdate {
             &report.event.tenant_id,
             day_counters::hour(tx.ledger.log.now()),
         );
+        // A report that comes afterwards counts when its call ran.
+        let call_hour = match report.event.observed_unix_ns {
+            observed @ 1.. if is_unasked(report.event) => {
+                hour.min(day_counters::hour(UnixNanos(observed)))
+            }
+            _ => hour,
+        };
         let digest =
             |kind: &str, name: &str| tx.writes.member(&sets::joined(kind, name)).0.to_vec();
         let agent = digest("agent", &facts.agent);
-        let person = (!facts.person.is_empty())
-            .then(|| digest("person", &sets::joined(&facts.person_issuer, &facts.person)));
+        // Without the issuer, since two ways in may spell that differently, or leave it out.
+        let person = (!facts.person.is_empty()).then(|| digest("person", &facts.person));
         let actors = Vec::from_iter([agent.clone()].into_iter().chain(person.clone()));
 
         let mut row = None;
@@ -115,7 +123,7 @@ impl DailyUpdate {
             (row, before) = (Some(found), usage);
         }
         let before = before.unwrap_or_else(|| CallUsage {
-            hour,
+            hour: call_hour,
             actors: actors.clone(),
             ..CallUsage::default()
         });
@@ -139,7 +147,7 @@ impl DailyUpdate {
                 .filter(|_| reported > 0)
                 .map(|actor| CounterChange {
                     key: sets::day_counter(tenant, actor, RECORDS),
-                    hour,
+                    hour: call_hour,
                     before: 0,
                     after: reported,
                 }),

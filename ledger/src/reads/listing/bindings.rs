@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use proofline_proto::v1;
 
 use super::page_start;
+use crate::commands::holds;
 use crate::events::collector_memory;
 use crate::model::{event::is_identifier, target::target_key};
 use crate::storage::fact_rows::{SessionCounts, SessionTraits};
@@ -56,6 +57,26 @@ pub fn is_agent_known(store: &impl Store, tenant: &str, agent: &str) -> Result<b
         row::read::<AgentRow>(store, Table::Agents, &key::scoped(tenant, agent))?.is_some()
             || row::read::<TargetRow>(store, Table::Contained, &target_key(&target))?.is_some(),
     )
+}
+
+/// Returns whether a containment in force names a person, and whether a hold does. A privacy filter
+/// must not rename such a person.
+pub fn person_standing(
+    store: &impl Store,
+    tenant: &str,
+    person: &v1::Principal,
+) -> Result<(bool, bool), StoreFault> {
+    let target = v1::Target {
+        kind: v1::TargetKind::Person.into(),
+        tenant_id: tenant.to_owned(),
+        id: person.key(),
+    };
+    if !is_identifier(&target.id) {
+        return Ok((false, false));
+    }
+
+    let is_contained = store.get(Table::Contained, &target_key(&target))?.is_some();
+    Ok((is_contained, holds::names(store, &target)?))
 }
 
 /// Returns a session's binding, with the project that collectors of a vantage first named.

@@ -194,6 +194,11 @@ mod tests {
         };
         (0..WRITTEN).for_each(|number| write(&mut store, number, number >= STORED));
 
+        // The last keys are read only once enough lookups have paid for them.
+        for _ in (0..WRITTEN).step_by(PAGE_ROWS_MAX) {
+            filter.lookups = PAGE_ROWS_MAX;
+            filter.advance(&store).unwrap();
+        }
         assert!(filter.words.len() > WORDS_MIN && matches!(filter.cursor, Cursor::End));
         let mut lacked = |numbers: std::ops::Range<u64>| {
             numbers

@@ -181,6 +181,7 @@ impl NodeContext {
             session_id,
             agent_id,
             series,
+            person,
             ..
         } = request.into_inner();
 
@@ -207,7 +208,13 @@ impl NodeContext {
                     UnixNanos(clock::now_unix_ns()),
                 )?,
             };
+            let (person_contained, person_held) = match &person {
+                Some(person) => listing::person_standing(state, &tenant_id, person)?,
+                None => (false, false),
+            };
             Ok(GetSessionBindingResponse {
+                person_contained,
+                person_held,
                 current_session_id,
                 current_until_unix_ns: until.0,
                 agent_known: registration.agents.contains(&agent_id)

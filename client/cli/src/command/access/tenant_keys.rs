@@ -90,8 +90,7 @@ pub(super) async fn run(
 
     // Programs refuse a key that is not listed, so no file is rotated without a signer.
     let registers = arguments.register
-        || arguments.rotate
-            && Feature::PseudonymKeys.is_in(views::rules::apply_version(connection).await?);
+        || arguments.rotate && Feature::PseudonymKeys.is_in(connection.apply_version().await?);
     if registers {
         signatories_for(
             v1::OperatorRole::Registrar,
@@ -135,8 +134,8 @@ pub(super) async fn run(
     Ok(describe(arguments, connection).await?.with_exit(exit))
 }
 
-/// Names the containments, holds and purposes in force that have a pseudonym. A session and an agent
-/// keep theirs.
+/// Names the containments, holds and purposes in force that have a pseudonym. A session, an agent
+/// and a person keep theirs.
 async fn with_pseudonyms(tenant: &str, connection: &Connection) -> Result<Vec<String>> {
     let (containments, holds, purposes) = tokio::try_join!(
         views::containment::list(tenant, Listing::Active, connection),
@@ -146,7 +145,7 @@ async fn with_pseudonyms(tenant: &str, connection: &Connection) -> Result<Vec<St
     let is_renamed = |target: &v1::Target| {
         !matches!(
             target.kind(),
-            v1::TargetKind::Session | v1::TargetKind::Agent
+            v1::TargetKind::Session | v1::TargetKind::Agent | v1::TargetKind::Person
         ) && has_pseudonym(&target.id)
     };
 

@@ -64,7 +64,7 @@ pub(super) async fn run(
     }
     let clients = older_clients::read(connection).await;
     let risk = format!("may not read apply version {to}");
-    let in_force = proofline_views::rules::apply_version(&connection.with_short_timeout()).await;
+    let in_force = connection.with_short_timeout().apply_version().await;
     let is_raised = !in_force.is_ok_and(|version| version >= to);
     let has_older =
         is_raised && older_clients::warn(&clients, &risk, |it| it.apply_version_known < to);

@@ -15,7 +15,7 @@ pub(super) async fn describe(
 ) -> (String, Option<OpenCalls>) {
     let (open, version) = tokio::join!(
         views::action::open_calls(containment_id, tenant, connection),
-        views::rules::apply_version(connection)
+        connection.apply_version()
     );
     let open = match open {
         Ok(open) => open,

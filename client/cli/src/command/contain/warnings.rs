@@ -74,8 +74,7 @@ pub(super) async fn unknown_target_warning(
 
             let family = format!("{id}~");
             if agents.iter().any(|it| it.agent_id.starts_with(&family)) {
-                let has_products =
-                    Feature::Products.is_in(views::rules::apply_version(connection).await?);
+                let has_products = Feature::Products.is_in(connection.apply_version().await?);
                 return Ok(Some(if has_products {
                     TargetNote::Coverage("and every agent of this product, NAME~DIGEST\n")
                 } else {
@@ -162,7 +161,7 @@ async fn product_instance_note(
         return Ok(None);
     };
 
-    let version = views::rules::apply_version(connection).await?;
+    let version = connection.apply_version().await?;
     Ok(Some(if !Feature::ContainmentFollowsWork.is_in(version) {
         TargetNote::Doubt(format!(
             "this does NOT stop an instance under its product's name: that needs apply version 7. \

@@ -108,10 +108,21 @@ pub(super) async fn run(
         }
     };
 
-    let outcome = v1::ActionOutcome {
+    let mut outcome = v1::ActionOutcome {
         status: OutcomeStatus::from(status).into(),
         ..Default::default()
     };
+
+    // Nobody has read the result, and a count of 0 would free the call's share of a limit.
+    if let ActionName::Allowed(permit) = &permit
+        && status == StatusName::Succeeded
+        && let Some(intent) = collector.open_intent(&permit.event_id)
+        && let Some(v1::event::Body::ActionIntent(asked)) = intent.body
+    {
+        outcome.records = asked.requested_records;
+        outcome.amount_minor = asked.amount_minor;
+    }
+
     match &permit {
         ActionName::Allowed(permit) => match collector.report_on(&permit.event_id, outcome).await {
             Ok(()) => {}

@@ -15,7 +15,7 @@ use proofline_client::{
 };
 use proofline_format::misformed;
 use proofline_proto::v1::{self, FindingKind, OutcomeStatus, event::Body};
-use proofline_tools::{MapChoice, UNREADABLE, UnreadableValue, needs_refusal};
+use proofline_tools::{CallEffects, MapChoice, UNREADABLE, UnreadableValue, needs_refusal};
 use proofline_views::{Connection, Proto, report::ingest::ProposalReport};
 use prost::Message as _;
 use tokio::process::Command;
@@ -186,6 +186,7 @@ pub(super) async fn run(
         event,
         intent,
         unreadable,
+        effects,
         ..
     } = prepared;
     let output = match proposed {
@@ -197,7 +198,7 @@ pub(super) async fn run(
         Ok(ProposalResult::Allowed(permit)) if arguments.command.is_empty() => {
             Ok(permitted(&permit))
         }
-        Ok(ProposalResult::Allowed(permit)) => execute(&arguments.command, permit).await,
+        Ok(ProposalResult::Allowed(permit)) => execute(&arguments.command, permit, effects).await,
         Ok(other) => {
             unreadable.iter().for_each(|value| errln!("note: {value}"));
             not_allowed(other, event)
@@ -230,6 +231,7 @@ struct PreparedProposal {
     event: v1::Event,
     intent: v1::ActionIntent,
     unreadable: Vec<UnreadableValue>,
+    effects: CallEffects,
 }
 
 /// Fetches the tool maps, and reads the call with them.
@@ -255,6 +257,7 @@ async fn prepare(
         intent,
         arguments,
         unreadable,
+        effects,
         ..
     } = options
         .call
@@ -324,6 +327,7 @@ async fn prepare(
         event,
         intent,
         unreadable,
+        effects,
     })
 }
 
@@ -355,7 +359,11 @@ async fn refuse(permit: Permit, event: v1::Event, unreadable: &[UnreadableValue]
 }
 
 /// Runs an allowed command, and reports its outcome.
-async fn execute(command: &[OsString], permit: Permit) -> Result<CommandOutput> {
+async fn execute(
+    command: &[OsString],
+    permit: Permit,
+    effects: CallEffects,
+) -> Result<CommandOutput> {
     let (program, arguments) = command.split_first().context("no command is named")?;
     let began = Instant::now();
     let mut child = match Command::new(program).args(arguments).spawn() {
@@ -380,7 +388,7 @@ async fn execute(command: &[OsString], permit: Permit) -> Result<CommandOutput> 
             Ok(()) = tokio::signal::ctrl_c() => {}
         }
     };
-    report(permit, outcome_of(status, began.elapsed())).await;
+    report(permit, outcome_of(status, began.elapsed(), effects)).await;
 
     let code = status
         .code()
@@ -389,24 +397,30 @@ async fn execute(command: &[OsString], permit: Permit) -> Result<CommandOutput> 
     Ok(CommandOutput::printed().with_exit(code.map_or(Exit::Failed, Exit::OfCommand)))
 }
 
-fn outcome_of(status: ExitStatus, took: Duration) -> v1::ActionOutcome {
+fn outcome_of(status: ExitStatus, took: Duration, effects: CallEffects) -> v1::ActionOutcome {
     let error_type = match (status.code(), status.signal()) {
         (Some(0), _) => String::new(),
         (Some(code), _) => format!("exit code {code}"),
         (None, signal) => format!("signal {}", signal.unwrap_or_default()),
     };
-    let outcome_status = if status.success() {
-        OutcomeStatus::Succeeded
-    } else {
-        OutcomeStatus::Failed
+    let (outcome_status, effects) = match status.code() {
+        Some(0) => (OutcomeStatus::Succeeded, effects),
+        Some(_) => (OutcomeStatus::Failed, CallEffects::default()),
+        // A command that was killed may have done its work.
+        None => (OutcomeStatus::Unknown, CallEffects::default()),
     };
-    let duration_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-    v1::ActionOutcome {
+
+    let mut outcome = v1::ActionOutcome {
         status: outcome_status.into(),
         error_type,
-        duration_ms,
+        duration_ms: u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+        records: effects.records,
+        accesses: effects.accesses,
+        amount_minor: effects.amount_minor,
         ..Default::default()
-    }
+    };
+    outcome.pack_accesses();
+    outcome
 }
 
 /// The action has run even if the report fails. Closing the lane warns about an unsent report.
@@ -459,7 +473,7 @@ fn not_allowed(proposed: ProposalResult<Permit>, event: v1::Event) -> Result<Com
                 "which is impossible without the arguments of the call: give --arguments".to_owned()
             } else {
                 format!(
-                    "a person with a responder key can grant it with `proofline approval grant {} \
+                    "an approver can grant it with `proofline approval grant {} \
                      --tenant {} --reason reviewed`. Then propose the same call again, or wait for \
                      the approval with --wait",
                     decision.index,

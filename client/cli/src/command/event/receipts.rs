@@ -162,7 +162,7 @@ fn row(index: u64, receipt: &v1::EventReceipt) -> [String; 4] {
     let (position, verdict) = match receipt.rejection() {
         v1::RejectionReason::Unspecified => (
             receipt.session_position.to_string(),
-            describe::decision(receipt.verdict()).to_owned(),
+            describe::decision_with(receipt.verdict(), &receipt.findings).to_owned(),
         ),
         v1::RejectionReason::Duplicate => (
             "-".to_owned(),

@@ -53,7 +53,7 @@ impl AppendSummary {
             } else if event.rejection == 0 {
                 *self
                     .verdicts
-                    .entry(describe::decision(event.verdict()))
+                    .entry(describe::decision_with(event.verdict(), &event.findings))
                     .or_default() += 1;
             } else {
                 let reason = event.rejection().label().to_ascii_lowercase();

@@ -152,7 +152,7 @@ pub(super) async fn run(
     }
 
     if arguments.by_risk {
-        if !Feature::Exceptions.is_in(rules::apply_version(connection).await?) {
+        if !Feature::Exceptions.is_in(connection.apply_version().await?) {
             notes.push(
                 "risks are named from apply version 6 on: run `proofline cluster upgrade`"
                     .to_owned(),

@@ -67,7 +67,7 @@ pub(super) fn mentions(text: &str) -> bool {
 #[derive(Debug, Args)]
 pub(crate) struct Selection {
     /// Cedar files or shipped packs (proofline, coding-agents, airline), combined into one set
-    #[arg(required_unless_present_any = ["except", "remove"], value_name = "FILE")]
+    #[arg(required_unless_present_any = ["except", "remove", "add"], value_name = "FILE")]
     pub(super) rules: Vec<PathBuf>,
     /// Let the rules record findings, and stop nothing. Containments still apply. With =FILE, only
     /// those of this file or pack; repeatable

@@ -90,7 +90,8 @@ impl MappedCall<'_> {
                     .map(|value| amount::minor(value, *minor_units))
                     .collect();
                 if amounts.contains(&None)
-                    || (place.is_missing(&before) && !place.is_in_empty_list(&before))
+                    || (amounts.is_empty() && !place.is_in_empty_list(&before))
+                    || place.has_gap(&before)
                     || place.is_ambiguous(&before)
                 {
                     unreadable.push(UnreadableValue::at(place, &before));
@@ -350,6 +351,9 @@ impl MappedCall<'_> {
         let has_any = specs()
             .any(|spec| spec.uri.arguments().count() > 0 && spec.uri.arguments().all(is_given));
 
+        let is_payment = self.tool.amount.is_some();
+        let has_alternatives = specs().count() > 1;
+
         let mut resources = Vec::new();
         for spec in specs() {
             let Expansion {
@@ -370,6 +374,15 @@ impl MappedCall<'_> {
                 if !is_omitted {
                     texts.push(spec.uri.without_values());
                 }
+            }
+
+            // A limit on a resource would miss the part of the call that names none.
+            let leaves_out = |path: &&JsonPath| {
+                let is_empty = !path.is_missing(before) && path.elements(before).is_empty();
+                path.has_gap(before) || (is_payment && is_empty)
+            };
+            if !spec.optional && !has_alternatives {
+                path = path.or_else(|| spec.uri.arguments().find(leaves_out));
             }
 
             unreadable.extend(

@@ -80,6 +80,26 @@ fn missing_or_invalid_amount_is_reported() {
         ),
         (json!({ "items": [] }), 0, ""),
         (
+            json!({ "items": [{ "price": 1 }, { "name": "all" }] }),
+            100,
+            "`arguments.items.price` is missing",
+        ),
+        (
+            json!({ "items": [{ "price": 1 }, { "price": null }] }),
+            100,
+            "`arguments.items.price` is missing",
+        ),
+        (
+            json!({ "items": [{ "price": [] }] }),
+            0,
+            "`arguments.items.price` is missing",
+        ),
+        (
+            json!({ "items": [{ "price": "1.200" }] }),
+            0,
+            "`arguments.items.price` cannot be read: \"1.200\"",
+        ),
+        (
             json!({ "items": [{ "price": 1 }, { "price": "$9" }] }),
             100,
             "`arguments.items.price` cannot be read: 1, \"$9\"",

@@ -289,6 +289,14 @@ impl Collector {
         self.flush().await.map(drop)
     }
 
+    /// Returns the intent of an allowed action that has no outcome yet.
+    pub fn open_intent(&self, intent_event_id: &[u8]) -> Option<v1::Event> {
+        let allowed = self.journal.state().allowed();
+        allowed
+            .filter_map(|(_, allowed)| v1::Event::decode(&allowed.event[..]).ok())
+            .find(|event| event.event_id == intent_event_id)
+    }
+
     /// Reports on an intent that another process proposed on this lane
     /// ([`Proposal::reported_elsewhere`]), by the id of its event.
     ///

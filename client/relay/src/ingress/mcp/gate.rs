@@ -216,7 +216,7 @@ impl CallGate {
     /// Follows cancellations, and requests about tasks.
     fn track_request(&self, client: &McpClient, message: &JsonRpcMessage) {
         if let Some(id) = message.cancelled() {
-            self.end(client, &client.key(id), cancelled());
+            self.end(client, &client.key(id), abandoned());
         }
 
         let Some((method, task)) = message.task() else {
@@ -430,6 +430,12 @@ impl CallGate {
     }
 }
 
+/// The outcome of a call that its client gave up on. The server may still finish it.
+pub(super) fn abandoned() -> Value {
+    json!({ "status": "unknown", "error_type": "cancelled_by_client" })
+}
+
+/// The outcome of a call that the server never got.
 pub(super) fn cancelled() -> Value {
     json!({ "status": "cancelled" })
 }

@@ -9,6 +9,10 @@ use crate::protocol::json_scan::RawObject;
 /// Room for the members of a report around its result.
 const ENVELOPE_BYTES: usize = 1 << 10;
 
+/// The error codes with which the SDKs pass on a closed connection and a timeout. The call may still
+/// finish.
+const GAVE_UP: [&str; 3] = ["-32000", "-32001", "408"];
+
 /// The body of a report to the relay.
 #[derive(Debug)]
 pub(super) struct CallEnd {
@@ -78,8 +82,13 @@ pub(super) fn failure(error: &RawObject<'_>) -> CallEnd {
     let code = error
         .parse("code")
         .map_or_else(String::new, |it| it.to_string());
+    let status = if GAVE_UP.contains(&code.as_str()) {
+        "unknown"
+    } else {
+        "failed"
+    };
     CallEnd {
-        members: json!({ "status": "failed", "error_type": code }),
+        members: json!({ "status": status, "error_type": code }),
         result: error.get("message").map(|it| it.get().to_owned()),
     }
 }
@@ -154,6 +163,14 @@ mod tests {
                 }
                 body
             }
+        }
+    }
+
+    #[test]
+    fn timeout_is_no_failure() {
+        for (code, status) in [(-32001, "unknown"), (408, "unknown"), (-32602, "failed")] {
+            let raw = serde_json::value::to_raw_value(&json!({ "code": code })).unwrap();
+            assert_eq!(failure(&RawObject::new(&raw)).members["status"], status);
         }
     }
 

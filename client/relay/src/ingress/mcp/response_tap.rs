@@ -49,9 +49,15 @@ impl ResponseTap {
             self.parser = BodyParser::Whole(Vec::new());
         }
 
-        if !answer.status().is_success() {
-            self.fallback_outcome =
-                json!({ "status": "failed", "error_type": answer.status().as_u16().to_string() });
+        // A gateway answers with 5xx when it gives up, and the server may still finish the call.
+        let code = answer.status();
+        if !code.is_success() {
+            let status = if code.is_server_error() {
+                "unknown"
+            } else {
+                "failed"
+            };
+            self.fallback_outcome = json!({ "status": status, "error_type": code.as_str() });
         }
     }
 

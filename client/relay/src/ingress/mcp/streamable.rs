@@ -305,16 +305,11 @@ async fn proxy_request(
         (Vec::new(), None)
     };
 
-    // From here on, dropping the tap gives every allowed call an outcome. Since 2026 a client
-    // cancels a request by closing its stream.
-    let fallback_outcome = if client.protocol.get().is_some() {
-        cancelled()
-    } else {
-        json!({ "status": "unknown" })
-    };
+    // From here on, dropping the tap gives every allowed call an outcome. A client that closes its
+    // stream cancels the request, but the server may still finish it.
     let mut tap = ResponseTap {
         gate: Arc::clone(&relay.mcp.gate),
-        fallback_outcome,
+        fallback_outcome: json!({ "status": "unknown" }),
         client,
         calls,
         parser: BodyParser::Nothing,

@@ -332,3 +332,26 @@ mod slow {
         assert!(entries.contains("action_digest") && !entries.contains(&plain));
     }
 }
+
+#[test]
+fn person_who_is_contained_in_clear_stays_contained() {
+    let ledger = Ledger::without_leader_check();
+    ledger.append(&call("first", DANA, "ls"), "--no-privacy-filter");
+    let contain = format!("proofline contain person {DANA} --issuer {ISSUER} {RESPONDER}");
+    ledger.try_sh(&contain);
+
+    assert_eq!(
+        ledger.append(&call("second", DANA, "ls"), "")["verdict"],
+        "deny"
+    );
+    let other = ledger.append(&call("third", "kim@acme.example", "ls"), "");
+    assert_eq!(other["verdict"], "allow");
+
+    // With the keys, the same command also covers the pseudonym, which events then get.
+    ledger.try_sh(&contain);
+    assert_eq!(
+        ledger.append(&call("fourth", DANA, "ls"), "")["verdict"],
+        "deny"
+    );
+    assert_eq!(initiator(&ledger, "fourth"), ledger.pseudonym(DANA));
+}

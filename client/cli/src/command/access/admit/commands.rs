@@ -67,7 +67,7 @@ pub(super) async fn admit(
                 collector_id,
                 ..
             }) = action
-                && proofline_views::rules::apply_version(connection).await? < 3
+                && connection.apply_version().await? < 3
             {
                 *no_history = false;
                 errln!(

@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, anyhow};
 use proofline_ledger::{BundleFile, Mode, RuleProblem, RuleSet};
-use proofline_proto::{feature::Feature, v1};
+use proofline_proto::{feature::Feature, logs, v1};
 use proofline_tools::ToolMap;
 use proofline_views::{
     self as views, Connection, Listing,
     clock::{HOUR_NS, now_ns},
     cluster::redundancy,
     error::could_not_check,
+    lineage::{self, Window, WindowBound},
     names,
     retention::WaitingErasures,
     rules::format_problems,
@@ -21,9 +22,21 @@ use proofline_views::{
 use crate::command::{access::operator::clear_subject_warning, rules::pack::PACKS};
 
 const BACKUP_AGE_MAX_HOURS: u64 = 24;
+/// How far back to look for rules that fail.
+const RECENT_ENTRIES: u64 = 20_000;
 
 /// Facts whose values change at the upgrade that brings a feature, and how.
-const CHANGED_FACTS: [(Feature, &[&str], &str); 3] = [
+const CHANGED_FACTS: [(Feature, &[&str], &str); 5] = [
+    (
+        Feature::UnknownFacts,
+        &["session_records"],
+        "will hold a tool's later calls in a session once its records could not be counted",
+    ),
+    (
+        Feature::UnreadableCalls,
+        &["amount"],
+        "will stop a payment that its tool map cannot read",
+    ),
     (
         Feature::DailyLimits,
         &["session_records"],
@@ -83,7 +96,7 @@ async fn check_cluster(connection: &Connection) -> Result<Vec<String>> {
 /// Lists what was signed under the earlier meanings, which the new defaults leave alone.
 async fn check_tenants(to: u32, connection: &Connection) -> Result<Vec<String>> {
     let feature = Feature::StandingErasures;
-    if !feature.is_in(to) || feature.is_in(views::rules::apply_version(connection).await?) {
+    if !feature.is_in(to) || feature.is_in(connection.apply_version().await?) {
         return Ok(Vec::new());
     }
 
@@ -92,8 +105,20 @@ async fn check_tenants(to: u32, connection: &Connection) -> Result<Vec<String>> 
     let mut warnings = Vec::new();
     for tenant in collectors.tenants() {
         let list = views::retention::holds(&tenant, Listing::Active, connection).await?;
-        let own = list.holds.iter().filter(|it| it.containment_id != 0);
-        holds.extend(own.map(|it| (it.hold_id, it.containment_id)));
+        let in_force = views::containment::list(&tenant, Listing::Active, connection).await?;
+        let is_in_force = |id| {
+            in_force
+                .value
+                .containments
+                .iter()
+                .any(|it| it.containment_id == id)
+        };
+        for hold in list.holds.iter().filter(|it| it.containment_id != 0) {
+            holds.insert(
+                hold.hold_id,
+                (hold.containment_id, is_in_force(hold.containment_id)),
+            );
+        }
 
         let mut lines = WaitingErasures::read(&tenant, connection).await.lines();
         if names::had_several_sets(&tenant, connection).await {
@@ -116,11 +141,18 @@ async fn check_tenants(to: u32, connection: &Connection) -> Result<Vec<String>> 
         Some(warning.trim_start_matches("warning: ").to_owned())
     }));
 
-    warnings.extend(holds.iter().map(|(hold, containment)| {
-        format!(
-            "hold {hold} outlasts the release of containment {containment}, and defers erasures \
-             and expiry. To end it: proofline payload hold release {hold}"
-        )
+    warnings.extend(holds.iter().map(|(hold, (containment, is_in_force))| {
+        if *is_in_force {
+            format!(
+                "containment {containment} is in force. When you release it, add --with-hold, or \
+                 hold {hold} will stay"
+            )
+        } else {
+            format!(
+                "hold {hold} outlasts the release of containment {containment}, and defers \
+                 erasures and expiry. To end it: proofline payload hold release {hold}"
+            )
+        }
     }));
     Ok(warnings)
 }
@@ -168,6 +200,12 @@ async fn check_rules(to: u32, connection: &Connection) -> Result<Vec<String>> {
         }
     }
 
+    if Feature::ErrorsStop.is_in(to) && !Feature::ErrorsStop.is_in(active.apply_version) {
+        let failing = check_failing_rules(&set, connection).await;
+        let unchecked = |error| vec![could_not_check("which rules fail to evaluate", &error)];
+        warnings.extend(failing.unwrap_or_else(unchecked));
+    }
+
     for (feature, facts, change) in CHANGED_FACTS {
         if feature.is_in(to) && !feature.is_in(active.apply_version) {
             let read = facts.iter().filter(|fact| set.reads(fact));
@@ -179,6 +217,54 @@ async fn check_rules(to: u32, connection: &Connection) -> Result<Vec<String>> {
         }
     }
     Ok(warnings)
+}
+
+/// Names the rules that have lately failed to evaluate, which has not stopped the calls so far.
+async fn check_failing_rules(set: &RuleSet, connection: &Connection) -> Result<Vec<String>> {
+    let request = v1::ClusterStatusRequest {};
+    let nodes = connection.client.send(&request).await?.nodes;
+    let end = nodes.iter().map(|it| it.tree_size).max().unwrap_or(0);
+    let window = Window {
+        from: Some(WindowBound::Index(
+            end.saturating_sub(RECENT_ENTRIES).max(logs::start(end)),
+        )),
+        to: None,
+        purpose: "checking an upgrade".to_owned(),
+    };
+
+    let stopping = set
+        .rules()
+        .filter(|it| it.stops() && it.mode == Mode::Enforce);
+    let stopping = Vec::from_iter(stopping.map(|it| it.id.as_str()));
+    let mut failures = BTreeMap::<String, u64>::new();
+    for tenant in views::collector::list(None, connection)
+        .await?
+        .value
+        .tenants()
+    {
+        let keys = stopping
+            .iter()
+            .map(|id| lineage::key(&tenant, v1::Dimension::Rule, id));
+        lineage::each_entry(&Vec::from_iter(keys), &window, connection, |entry| {
+            let allowed = entry
+                .decision
+                .iter()
+                .filter(|it| it.verdict() == v1::Verdict::Allow);
+            let failed = allowed
+                .flat_map(|it| &it.findings)
+                .filter(|it| it.kind() == v1::FindingKind::RuleError);
+            failed.for_each(|it| *failures.entry(it.rule_id.clone()).or_default() += 1);
+        })
+        .await?;
+    }
+
+    let warnings = failures.iter().map(|(rule, count)| {
+        format!(
+            "rule {rule} has failed to evaluate on {count} recent calls that were allowed, and will \
+             stop such calls. Correct it, or add @on_error(\"alert\")"
+        )
+    });
+    Ok(warnings.collect())
 }
 
 /// Warns if a shipped pack is active, and activating it again would change a rule.
@@ -258,11 +344,11 @@ async fn check_maps_in_force(maps: &[BundleFile], connection: &Connection) -> Re
         .await?
         .clients;
     let names_its_maps = |collector: &v1::RegisterCollector| {
-        let mut own = clients
+        let own = clients
             .iter()
-            .filter(|it| it.spiffe_id == collector.spiffe_id)
-            .peekable();
-        own.peek().is_some() && own.all(|it| Feature::MapsInForce.is_in(it.apply_version_known))
+            .filter(|it| it.spiffe_id == collector.spiffe_id);
+        own.max_by_key(|it| it.last_call_unix_ns)
+            .is_some_and(|it| Feature::MapsInForce.is_in(it.apply_version_known))
     };
     let collectors = views::collector::list(None, connection)
         .await?

@@ -200,7 +200,7 @@ async fn each_call_has_one_outcome() {
     let expected = [
         ("read", "succeeded"),
         ("write", "failed"),
-        ("wait", "cancelled"),
+        ("wait", "unknown"),
         ("hang", "unknown"),
     ];
     for (tool, status) in expected {

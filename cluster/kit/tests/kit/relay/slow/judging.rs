@@ -103,9 +103,7 @@ async fn unreadable_arguments_fail_closed() {
         "{answer}"
     );
     assert!(
-        answer["why"]
-            .to_string()
-            .contains("built-in/unreadable-call"),
+        answer["why"][0]["rule"] == "refund-limit",
         "{answer}"
     );
 }
