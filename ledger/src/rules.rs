@@ -451,7 +451,7 @@ impl RuleSet {
             it.consequence == Consequence::RequireApproval
                 && it.rule.mode == Mode::Enforce
                 && it.rule.quorum.is_none()
-                && !self.allows_confirmation([it.rule.id.as_str()].into_iter())
+                && !self.allows_confirmation([it.rule.id.as_str()])
         };
         for rule in self.undecided_amounts(input) {
             let undecided = FiredRule::new(rule, FireReason::Erred, input);

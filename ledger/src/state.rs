@@ -2,6 +2,7 @@
 
 pub(crate) mod approval_scope;
 pub(crate) mod blocked_calls;
+pub(crate) mod hand_offs;
 pub(crate) mod idle_sessions;
 pub(crate) mod intent_cache;
 pub(crate) mod live_tokens;

@@ -47,7 +47,7 @@ use crate::{
         published::LatestCheckpoint,
         replica::{Progress, StateAt},
     },
-    schedule::{Cadence, Round, Schedule},
+    schedule::{Round, Schedule},
     storage::state::{StateStore, StoreError},
 };
 
@@ -216,10 +216,14 @@ impl Indexer {
             // A round includes the step that follows its tick.
             drop(round.take());
 
-            // Queries have been waiting since the last leader stopped.
+            // Queries have been waiting since the last leader stopped. An operator who has chosen a
+            // longer interval accepts that.
             takeover = (*self.leadership.borrow_and_update() == Leadership::Here)
                 .then(|| takeover.unwrap_or((Instant::now(), seen.committed)));
-            let is_new_leader = self.schedule.cadence() == Cadence::Periodic
+            let is_new_leader = self
+                .schedule
+                .period()
+                .is_some_and(|it| it <= TAKEOVER_WINDOW)
                 && takeover.is_some_and(|(began, committed)| {
                     committed == seen.committed && began.elapsed() < TAKEOVER_WINDOW
                 });

@@ -56,6 +56,14 @@ impl Schedule {
         }
     }
 
+    /// `None` if rounds come on request.
+    pub(crate) fn period(&self) -> Option<Duration> {
+        match &self.0 {
+            Source::Periodic(interval) => Some(interval.period()),
+            Source::OnRequest(_) => None,
+        }
+    }
+
     /// Waits until a round is due. Cancel safe.
     pub(crate) async fn next(&mut self) -> Round {
         match &mut self.0 {

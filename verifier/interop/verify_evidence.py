@@ -571,7 +571,9 @@ def verify(data, policy, held=None, entry=None, not_checked: list[str] | None = 
         if data.startswith(PREFIX):
             verify_receipt(data, entry, policy, held)
             return 0, None, "not_claimed"
-        return 0, None, verify_evidence(data, policy, held, [] if not_checked is None else not_checked)
+        completeness = verify_evidence(data, policy, held, [] if not_checked is None else not_checked)
+        asked = json.loads(zipfile.ZipFile(io.BytesIO(data)).read("manifest.json")).get("asked")
+        return 0, None, "incomplete" if "; INCOMPLETE: " in str(asked) else completeness
     except Stop as stop:
         return stop.exit_code, stop.check, str(stop)
 

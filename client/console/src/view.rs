@@ -25,8 +25,9 @@ use crate::{
 
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
-/// A page forgets content after this long, so that it does not outlive an erasure.
+/// A page forgets content after this long, or once the tenant may have had an erasure.
 const CONTENT_KEPT: Duration = Duration::from_mins(10);
+const ERASURE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One kind of page, as the data that it has loaded so far.
 pub(crate) trait Screen: Default + Send + 'static {
@@ -146,17 +147,37 @@ impl<S: Screen> View<S> {
 
     /// Reads content once for each click, and never otherwise.
     async fn read_content(&self, mut clicks: mpsc::Receiver<oneshot::Sender<()>>) {
-        loop {
-            match timeout(CONTENT_KEPT, clicks.recv()).await {
-                Ok(Some(done)) => {
-                    S::read_content(self).await;
-                    // The browser may have gone.
-                    let _ = done.send(());
+        let mut click = clicks.recv().await;
+        while let Some(done) = click {
+            let changes = self.count_changes().await;
+            S::read_content(self).await;
+            // The browser may have gone.
+            let _ = done.send(());
+
+            let unchanged = async {
+                loop {
+                    sleep(ERASURE_CHECK_INTERVAL).await;
+                    if changes.is_none() || self.count_changes().await != changes {
+                        return;
+                    }
                 }
-                Ok(None) => return,
-                Err(_) => self.update(|screen| screen.set_content(ContentState::NotRead)),
-            }
+            };
+            click = tokio::select! {
+                click = clicks.recv() => click,
+                _ = timeout(CONTENT_KEPT, unchanged) => {
+                    self.update(|screen| screen.set_content(ContentState::NotRead));
+                    clicks.recv().await
+                }
+            };
         }
+    }
+
+    /// Counts the tenant's entries of the kind that an erasure has; `None` if no node says.
+    async fn count_changes(&self) -> Option<u64> {
+        let connection = self.connection().with_short_timeout();
+        proofline_views::retention::count_changes(&self.tenant, &connection)
+            .await
+            .ok()
     }
 
     async fn check_checkpoint(&self) -> Option<u64> {

@@ -135,6 +135,18 @@ impl Erasure {
     }
 }
 
+/// Returns a number that grows with every erasure in a tenant, and with its other changes. The log does
+/// not record this request.
+pub async fn count_changes(tenant: &str, connection: &Connection) -> Result<u64> {
+    let changes = v1::Key {
+        dimension: v1::Dimension::Kind.into(),
+        tenant_id: tenant.to_owned(),
+        value: v1::EntryKind::Change.label().to_owned(),
+    };
+    let counts = connection.count_keys(&[changes], 0).await?;
+    Ok(counts.iter().map(|it| it.entries).sum())
+}
+
 pub async fn erasure(
     request: v1::GetErasureRequest,
     connection: &Connection,

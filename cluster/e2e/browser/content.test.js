@@ -115,3 +115,16 @@ test("an approver sees that the arguments are incomplete, and the prompt on a cl
   assert.match(await main(), /Export the customers.*psql -c/s);
   await inspect(page, "content-approval");
 });
+
+test("an open page forgets content that is erased", async () => {
+  await page.show("/session?id=run-42");
+  await click("Show prompts, commands and results");
+  assert.match(await main(), /Export the customers/);
+  await world.sh(
+    "proofline payload erase --tenant acme --session run-42 --ground request --signer alice=keys/alice.key.pem --signer bob=keys/bob.key.pem",
+  );
+  await shows(page, "Show prompts, commands and results");
+  await page.reload();
+  await loaded(page);
+  assert.doesNotMatch(await main(), /Export the customers/);
+});

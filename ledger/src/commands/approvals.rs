@@ -63,6 +63,28 @@ pub fn approval_digest(
     action_digest(tenant, session, agent, &exact.encode_to_vec())
 }
 
+/// Uses up the approval of a held call that entry `index` shows to have run without asking again.
+pub(crate) fn consume_by_run(
+    writes: &mut WriteSet<'_>,
+    outcome: &v1::Event,
+    agent: &str,
+    intent: &v1::ActionIntent,
+    index: EntryIndex,
+) -> Result<(), StoreFault> {
+    let (tenant, session) = (&outcome.tenant_id, outcome.session_id());
+    let mut key = key::scoped(tenant, session);
+    key.extend(&approval_digest(tenant, session, agent, intent).0);
+
+    let row = writes.read::<ApprovalRow>(Table::Approvals, &key)?;
+    if let Some(mut row) =
+        row.filter(|it| it.verdict() == v1::Verdict::Allow && it.used_by.is_none())
+    {
+        row.used_by = Some(index.0);
+        writes.put(Table::Approvals, key, &row);
+    }
+    Ok(())
+}
+
 impl ApprovalRequest {
     /// Returns the approval request for an event. Only an intent with an argument digest can be
     /// approved; otherwise the approval would cover anything the tool can do.

@@ -8,7 +8,6 @@
 
 mod ancestors;
 mod cover;
-mod hand_offs;
 
 use crate::state::Tx;
 use std::collections::BTreeMap;
@@ -20,7 +19,6 @@ pub(crate) use self::ancestors::{record_spawn, record_too_deep, with_ancestors};
 pub(crate) use self::cover::{
     Coverage, CoverageLookup, cases, cover, cover_of_event, cover_of_subject,
 };
-pub(crate) use self::hand_offs::{record_hand_off, senders};
 use crate::commands::incidents;
 use crate::commands::outbox;
 use crate::commands::owner::Owner::{self, OfContainment};

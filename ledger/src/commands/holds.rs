@@ -22,6 +22,7 @@ use crate::limits::{
 use crate::model::erasure_scope::session_key;
 use crate::model::subject::Subject;
 use crate::model::target::{server, shown};
+use crate::state::hand_offs;
 use crate::state::products;
 use crate::state::{ScratchBuffers, Tx};
 use crate::storage::key::{self, RowKey};
@@ -350,7 +351,10 @@ fn on_any(
     }
 
     while let Some(id) = sessions.pop() {
-        let (bound, above) = binding_and_parents(writes, tenant, &id)?;
+        let (bound, mut above) = binding_and_parents(writes, tenant, &id)?;
+        if Feature::ContainmentFollowsWork.is_in(version) {
+            above.extend(hand_offs::stored_senders(writes, tenant, &id)?);
+        }
         if Feature::EffectiveIdentities.is_in(version)
             && let Some(bound) = &bound
             && let Some(hold) = on_identities(writes, tenant, bound)?

@@ -512,3 +512,16 @@ fn unreadable_payment_needs_the_group_of_any_range_of_amounts() {
     company.approve(&request, FAY, Part::Last).unwrap();
     assert_eq!(company.ask(call).1.verdict(), Verdict::Allow);
 }
+
+#[test]
+fn call_that_ran_while_it_was_held_uses_up_its_approval() {
+    let mut company = Company::with(&refunds("finance"));
+    let mut call = with_tool("s", "refund");
+    let request = company.hold(call.clone());
+    company.approve(&request, FAY, Part::Last).unwrap();
+
+    call.event_id = u128::from(request.intent_index).to_be_bytes().to_vec();
+    company.ask(crate::facts::outcome(&call, v1::OutcomeStatus::Succeeded));
+    assert_eq!(company.verdict("refund"), Verdict::RequireApproval);
+    company.assert_verifies();
+}

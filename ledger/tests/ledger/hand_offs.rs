@@ -136,3 +136,32 @@ fn instance_is_contained_under_its_products_name() {
         assert_eq!(one(&mut world, &mut collector, call).verdict(), verdict);
     }
 }
+
+#[test]
+fn hold_defers_the_erasure_of_a_session_that_a_hand_off_began() {
+    for (version, is_held) in [(7, true), (6, false)] {
+        let (mut world, mut collector) = World::under(version);
+        let mut events = Vec::from(["new", "foreign"].map(|to| hand_off("first", to)));
+        events.extend([call_for("u-1", "new"), call_for("u-2", "foreign")]);
+        collector.append(&mut world, events).unwrap();
+        contain(&mut world, TargetKind::Session, "first");
+
+        let mut erase = |session: &str| {
+            let erasure = v1::ErasePayloads {
+                tenant_id: TENANT.to_owned(),
+                session_ids: vec![session.to_owned()],
+                ground: "a request".to_owned(),
+                ..Default::default()
+            };
+            world.command(&[ALICE, BOB], Action::ErasePayloads(erasure))
+        };
+        let erased = erase("new");
+        let is_deferred = matches!(
+            erased,
+            Err(proofline_ledger::Refusal::ErasureDeferred { .. })
+        );
+        assert_eq!(is_deferred, is_held, "{erased:?}");
+        erase("foreign").unwrap();
+        replayed(&world);
+    }
+}

@@ -93,6 +93,8 @@ pub(super) fn describe(
     if let Some(gap) = walk
         .and_then(|walk| walk.gap.as_ref())
         .or(answer.resource_gap.as_ref())
+        .map(ToString::to_string)
+        .or(manifest.known_gap().map(str::to_owned))
     {
         report.facts.retain(|fact| fact.name != "complete");
         report.facts.push(fact("incomplete", gap));

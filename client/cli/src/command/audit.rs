@@ -111,6 +111,7 @@ pub(super) async fn run(
     }
 
     let options = ExportOptions {
+        known_gap: None,
         purpose: arguments.purpose,
         out: arguments.out,
         payloads: arguments.payloads,

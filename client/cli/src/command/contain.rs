@@ -461,6 +461,14 @@ pub(super) async fn list(
     released: bool,
     connection: &Connection,
 ) -> Result<CommandOutput> {
+    // A node without a leader answers too, from what it had applied.
+    if let Err(error) = connection.with_short_timeout().client.all_published().await {
+        errln!(
+            "warning: {}",
+            could_not_check("whether this list is current", &error.into())
+        );
+    }
+
     let list = views::containment::list(tenant, Listing::all_if(released), connection)
         .await?
         .value;

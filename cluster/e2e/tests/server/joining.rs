@@ -123,14 +123,10 @@ async fn node_does_not_join_without_the_settings_of_a_member() {
     let mut world = World::plan_of(2, Tls::Mutual);
     let plan = world.plan();
     let [log_key, _] = apart(plan, &plan.nodes[1]);
-    let configs = [0, 1].map(|place| plan.config(&plan.nodes[place]));
-    let add_issuer = |config: &PathBuf| {
-        let text = fs::read_to_string(config).unwrap();
-        let issuer = "[outlets]\nissuer = 'https://ledger.example/'\n";
-        fs::write(config, text.replace("[outlets]\n", issuer)).unwrap();
-    };
+    let config = plan.config(&plan.nodes[1]);
+    let whole = fs::read_to_string(&config).unwrap();
+    fs::write(&config, whole.replace("\nissuer =", "\n# issuer =")).unwrap();
 
-    add_issuer(&configs[0]);
     for place in 0..2 {
         world
             .cluster
@@ -144,7 +140,7 @@ async fn node_does_not_join_without_the_settings_of_a_member() {
     assert!(!log_key.exists());
 
     world.cluster.kill(1).unwrap();
-    add_issuer(&configs[1]);
+    fs::write(&config, whole).unwrap();
     world.cluster.start(1).unwrap();
     world.logged(1, "serving").await;
 }

@@ -147,7 +147,7 @@ async fn alert_to_evidence_takes_eight_commands() {
         "{rejected:?}"
     );
 
-    let effect = rita.types("contain effect 1");
+    let effect = rita.tries("contain effect 1");
     let went_on = format!(
         "2 calls ran although they were denied, the first by entry {} (export \
          crm://night/export)\n",
@@ -156,7 +156,7 @@ async fn alert_to_evidence_takes_eight_commands() {
     assert!(told(&effect).starts_with(&went_on), "{}", told(&effect));
     expect(
         &effect,
-        0,
+        4,
         &format!(
             "2 events, entries {}, {}",
             rejected.first_index,
@@ -190,7 +190,9 @@ async fn alert_to_evidence_takes_eight_commands() {
         .arg("night.evidence.zip")
         .arg("--policy")
         .arg(kit.plan().policy());
-    expect(&verify.output().unwrap(), 0, "completeness: complete");
+    let verified = verify.output().unwrap();
+    expect(&verified, 4, "after the seal of its session");
+    expect(&verified, 4, "completeness: incomplete");
     assert!(commands <= COMMANDS_MAX, "{commands} commands");
 }
 

@@ -4,6 +4,7 @@ use proofline_proto::v1;
 
 use crate::limits::{sessions_above_max, spawners_max};
 use crate::model::event::{facts_tenant, is_identifier};
+use crate::state::hand_offs;
 use crate::state::session::{SessionCache, SessionClaim};
 use crate::storage::key;
 use crate::storage::row::{ANY_AGENT, Spawner, SpawnsRow};
@@ -106,4 +107,33 @@ pub(super) fn parents(
 
     parents.retain(|parent| !parent.is_empty());
     Ok(parents)
+}
+
+/// Returns the further sessions that hand-offs lead up to from a session and its `ancestors`: the
+/// nearest, as far as the limit goes.
+pub(super) fn above_hand_offs(
+    sessions: &mut SessionCache,
+    writes: &WriteSet<'_>,
+    claim: SessionClaim<'_>,
+    ancestors: &[String],
+) -> Result<Vec<String>, StoreFault> {
+    let mut found = Vec::new();
+    let mut next = 0;
+    while let Some(id) = ancestors.iter().chain(&found).nth(next).cloned() {
+        let mut above = hand_offs::senders(sessions, writes, claim.tenant, &id)?;
+        if next >= ancestors.len() {
+            above.extend(parents(sessions, writes, claim, &id)?);
+        }
+        next += 1;
+
+        for id in above {
+            if found.len() == sessions_above_max() {
+                return Ok(found);
+            }
+            if !ancestors.contains(&id) && !found.contains(&id) {
+                found.push(id);
+            }
+        }
+    }
+    Ok(found)
 }

@@ -9,7 +9,7 @@ use proofline_proto::feature::Feature;
 use proofline_proto::relayed::instance_of_product;
 use proofline_proto::v1::{self, TargetKind};
 
-use super::{ancestors::with_ancestors, hand_offs};
+use super::ancestors::{above_hand_offs, with_ancestors};
 use crate::limits::sessions_above_max;
 use crate::model::target::{event_targets, target, target_key};
 use crate::state::Ledger;
@@ -208,7 +208,7 @@ impl CoverageLookup<'_, '_> {
         let sessions = with_ancestors(self.sessions, self.writes, claim)?;
         cover.is_too_wide = sessions.len() > sessions_above_max();
         let senders = if follows_work {
-            hand_offs::above(self.sessions, self.writes, claim, &sessions)?
+            above_hand_offs(self.sessions, self.writes, claim, &sessions)?
         } else {
             Vec::new()
         };

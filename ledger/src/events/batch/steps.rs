@@ -12,6 +12,7 @@
 //! write changes old entries on replay, and needs a new apply version.
 
 use crate::state::Tx;
+use crate::state::hand_offs;
 use std::borrow::Cow;
 
 use proofline_proto::{
@@ -115,7 +116,7 @@ impl<'a> EventContext<'a> {
                 containment::record_spawn(tx.writes, judged, spawned)?;
             }
             Some(Body::HandedOff(hand_off)) if Feature::ContainmentFollowsWork.is_in(version) => {
-                containment::record_hand_off(&mut tx.ledger.sessions, tx.writes, judged, hand_off)?;
+                hand_offs::record_hand_off(&mut tx.ledger.sessions, tx.writes, judged, hand_off)?;
             }
             _ => (),
         }

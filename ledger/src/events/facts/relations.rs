@@ -2,13 +2,13 @@
 //! it out from the entries that it has.
 
 use crate::state::Tx;
+use crate::state::hand_offs;
 use proofline_proto::{feature::Feature, v1};
 use v1::event::Body;
 use v1::{CallResult, ExceededLimit, OutcomeStatus};
 
 use super::Observation;
 use super::intents::{self, IntentRecord};
-use crate::commands::containment;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::index::link_keys;
 use crate::limits::MEMBERS_PER_EVENT_MAX;
@@ -62,8 +62,7 @@ impl Observation<'_> {
         }
         if relations.new_identity && Feature::ContainmentFollowsWork.is_in(tx.ledger.log.version) {
             let (tenant, session) = (&event.tenant_id, event.session_id());
-            let senders =
-                containment::senders(&mut tx.ledger.sessions, tx.writes, tenant, session)?;
+            let senders = hand_offs::senders(&mut tx.ledger.sessions, tx.writes, tenant, session)?;
             relations.handed_off_by = senders.into_iter().next().unwrap_or_default();
         }
 
@@ -101,6 +100,20 @@ impl Observation<'_> {
                 relations.call_index = intent.resolves().0;
                 relations.call_position = intent.call_position;
                 relations.set_result(self.end_call(tx.writes, outcome, intent));
+
+                if self.ran_despite_block
+                    && !event.history
+                    && Feature::RunningCalls.is_in(tx.ledger.log.version)
+                {
+                    let (agent, index) = (&self.facts.agent, tx.ledger.log.next());
+                    crate::commands::approvals::consume_by_run(
+                        tx.writes,
+                        event,
+                        agent,
+                        &intent.action,
+                        index,
+                    )?;
+                }
             }
             (Some(Body::DataAccess(access)), _) => {
                 if let Some(call) = self.blocked_call_of(tx.ledger, tx.writes, access)? {

@@ -75,7 +75,9 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
 
     // A responder who may not read the targets' logs at all gets only a note.
     let reconciled = report.effect.targets.as_ref();
-    let exit = if reconciled.is_some_and(TargetReport::lacks_entries) {
+    let exit = if reconciled.is_some_and(TargetReport::lacks_entries)
+        || report.effect.later_outcomes_unknown.is_some()
+    {
         Exit::Undecided
     } else {
         continuing.exit

@@ -107,6 +107,7 @@ pub(crate) async fn run(
         reach.to = window.to;
     }
     let options = ExportOptions {
+        known_gap: None,
         purpose: reach.purpose.clone(),
         out,
         payloads,
@@ -156,6 +157,7 @@ pub(crate) async fn export(
     arguments: ExportOptions,
     connection: &Connection,
 ) -> Result<(CommandOutput, Integrity)> {
+    let given = walk.clone();
     let question = walk.question.take().context("the walk has no query")?;
     let arguments = ExportOptions {
         purpose: proofline_views::names::query_purpose(&question, &arguments.purpose, connection)?,
@@ -169,7 +171,13 @@ pub(crate) async fn export(
 
     let held = arguments.held_checkpoint()?;
     let roots = timestamp_roots(arguments.timestamp_roots.as_deref())?;
-    let asked = query::in_words(&question, control.as_ref());
+    let mut asked = query::in_words(&question, control.as_ref());
+    asked.extend(
+        arguments
+            .known_gap
+            .iter()
+            .flat_map(|gap| [proofline_verifier::Manifest::KNOWN_GAP, gap]),
+    );
     let order = EvidenceRequest {
         consistent_with: held.as_ref().map(|(_, size)| *size),
         ..order(&arguments, asked, &question)?
@@ -241,6 +249,20 @@ pub(crate) async fn export(
     if !question.starts.is_empty() {
         rejected = sessions.rejected_reports(&summary, connection).await?;
         text.extend(rejected.iter().map(|it| format!("INCOMPLETE: {it}\n")));
+    }
+
+    // Whoever verifies the file later cannot ask the nodes, so the file must say it.
+    if rejected.is_some()
+        && arguments.known_gap.is_none()
+        && undecided.is_none()
+        && checked.report.integrity() == Integrity::Verified
+    {
+        let again = ExportOptions {
+            force: true,
+            known_gap: rejected,
+            ..arguments
+        };
+        return Box::pin(export(given, control, again, connection)).await;
     }
 
     let gap = checked

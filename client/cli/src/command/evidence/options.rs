@@ -19,6 +19,8 @@ pub(crate) struct ExportOptions {
     pub(crate) consistent_with: Option<PathBuf>,
     pub(crate) report: Option<PathBuf>,
     pub(crate) timestamp_roots: Option<PathBuf>,
+    /// What an earlier attempt found the result to lack.
+    pub(crate) known_gap: Option<String>,
 }
 
 impl ExportOptions {

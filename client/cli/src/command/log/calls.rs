@@ -13,7 +13,7 @@ use proofline_views::{
         RowLimit,
     },
     describe, lineage,
-    rules::{self, RuleDescriptions},
+    rules::RuleDescriptions,
 };
 
 use crate::{

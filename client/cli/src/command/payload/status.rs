@@ -141,9 +141,16 @@ async fn status_of(mut target: TargetArguments, connection: &Connection) -> Resu
         ("of telemetry", deadline(&found.relay_telemetry_copies)),
     ]);
 
+    let later = if found.nodes.iter().any(|node| node.keys > 0) && is_subject {
+        "NOT ERASED: the person has payloads in later entries. To cover those, erase again\n"
+    } else if request.session_id.is_empty() {
+        ""
+    } else {
+        "It does not cover the payloads of the session's later entries\n"
+    };
     let text = format!(
         "erased at index {}, committed at {}\n\
-         {nodes}\n\
+         {later}{nodes}\n\
          {relays}A stopped relay destroys its copies at its next start. Undelivered content is \
          refused on arrival, and destroyed then.\n{waiting}{}",
         found.erased_by,

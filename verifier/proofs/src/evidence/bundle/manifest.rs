@@ -76,6 +76,14 @@ pub struct Manifest {
 }
 
 impl Manifest {
+    /// In `asked`, it precedes a gap that only the nodes could tell of.
+    pub const KNOWN_GAP: &str = "; INCOMPLETE: ";
+
+    /// Returns the gap that the exporter admits to. A claim can only make a file incomplete.
+    pub fn known_gap(&self) -> Option<&str> {
+        Some(self.asked.rsplit_once(Self::KNOWN_GAP)?.1)
+    }
+
     /// Parses a manifest. Members that this version does not know are refused.
     pub fn parse(bytes: &[u8]) -> Result<Self, ManifestError> {
         Self::parse_as(EVIDENCE_FORMAT, bytes)

@@ -102,10 +102,7 @@ async fn unreadable_arguments_fail_closed() {
             .contains("`arguments.amount` cannot be read: \"1,200.50\""),
         "{answer}"
     );
-    assert!(
-        answer["why"][0]["rule"] == "refund-limit",
-        "{answer}"
-    );
+    assert!(answer["why"][0]["rule"] == "refund-limit", "{answer}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

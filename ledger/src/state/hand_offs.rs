@@ -7,10 +7,10 @@
 use proofline_proto::v1;
 use prost::Message;
 
-use super::ancestors::parents;
-use crate::limits::{sessions_above_max, spawners_max};
+use crate::limits::spawners_max;
 use crate::model::event::is_identifier;
-use crate::state::session::{SessionCache, SessionClaim};
+use crate::state::session::SessionCache;
+use crate::storage::row::SessionRow;
 use crate::storage::store::{StoreFault, Table};
 use crate::storage::writes::WriteSet;
 use crate::storage::{key, sets};
@@ -55,13 +55,34 @@ pub(crate) fn senders(
     tenant: &str,
     receiver: &str,
 ) -> Result<Vec<String>, StoreFault> {
+    senders_by(writes, tenant, receiver, |id| {
+        let session = sessions.find(writes, &key::scoped(tenant, id))?;
+        Ok(session.map(|it| it.initiator().map(v1::Principal::key)))
+    })
+}
+
+/// Like [`senders`], from the rows alone.
+pub(crate) fn stored_senders(
+    writes: &WriteSet<'_>,
+    tenant: &str,
+    receiver: &str,
+) -> Result<Vec<String>, StoreFault> {
+    senders_by(writes, tenant, receiver, |id| {
+        let row = writes.read::<SessionRow>(Table::Sessions, &key::scoped(tenant, id))?;
+        Ok(row.map(|it| it.initiator.as_ref().map(v1::Principal::key)))
+    })
+}
+
+/// `person_of` gives `None` for a session that has not begun.
+fn senders_by(
+    writes: &WriteSet<'_>,
+    tenant: &str,
+    receiver: &str,
+    mut person_of: impl FnMut(&str) -> Result<Option<Option<String>>, StoreFault>,
+) -> Result<Vec<String>, StoreFault> {
     let key = sets::hand_off_senders(&key::scoped(tenant, receiver));
     let Some(row) = writes.read::<SendersRow>(Table::Members, &key)? else {
         return Ok(Vec::new());
-    };
-    let mut person_of = |id: &str| {
-        let session = sessions.find(writes, &key::scoped(tenant, id))?;
-        Ok::<_, StoreFault>(session.map(|it| it.initiator().map(v1::Principal::key)))
     };
 
     let person = person_of(receiver)?;
@@ -69,35 +90,6 @@ pub(crate) fn senders(
     for sender in row.senders {
         if person.is_none() || person == person_of(&sender)? {
             found.push(sender);
-        }
-    }
-    Ok(found)
-}
-
-/// Returns the further sessions that hand-offs lead up to from a session and its `ancestors`: the
-/// nearest, as far as the limit goes.
-pub(super) fn above(
-    sessions: &mut SessionCache,
-    writes: &WriteSet<'_>,
-    claim: SessionClaim<'_>,
-    ancestors: &[String],
-) -> Result<Vec<String>, StoreFault> {
-    let mut found = Vec::new();
-    let mut next = 0;
-    while let Some(id) = ancestors.iter().chain(&found).nth(next).cloned() {
-        let mut above = senders(sessions, writes, claim.tenant, &id)?;
-        if next >= ancestors.len() {
-            above.extend(parents(sessions, writes, claim, &id)?);
-        }
-        next += 1;
-
-        for id in above {
-            if found.len() == sessions_above_max() {
-                return Ok(found);
-            }
-            if !ancestors.contains(&id) && !found.contains(&id) {
-                found.push(id);
-            }
         }
     }
     Ok(found)
