@@ -110,7 +110,7 @@ pub const RULE_DEPTH_MAX: usize = 32;
 /// The highest apply version that this build supports. It supports all earlier ones.
 pub const APPLY_VERSION: u32 = 7;
 /// The highest frozen apply version. Later ones are drafts, for development clusters only.
-pub const APPLY_VERSION_FINAL: u32 = 6;
+pub const APPLY_VERSION_FINAL: u32 = 7;
 /// Longest URL of an outlet, in bytes.
 pub const URL_BYTES_MAX: usize = 1_024;
 /// Longest id of an outlet or of its key, in bytes. They are used as file names.

@@ -358,8 +358,8 @@ fn hint_of_reason(reason: Reason) -> Option<&'static str> {
              --within",
         ),
         Reason::OpenCalls => Some(
-            "`proofline review unresolved` lists them. Wait longer with --wait, or record their \
-             outcomes as unknown with --force",
+            "`proofline review unresolved` lists them. Wait for them with `proofline session seal \
+             --wait`, or record their outcomes as unknown with --force",
         ),
         Reason::AlreadyContained => Some(
             "to link it to an incident, give its number as --containment to `proofline incident \

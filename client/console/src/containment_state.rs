@@ -142,6 +142,15 @@ impl Loadable<ContainmentIndex> {
                 " since entry " (at.entry(index)) " (" (words(change.action())) ": "
                 (text(&change.reason)) "). " (html::basis(&basis))
             };
+            if subject.kind() != TargetKind::Tenant
+                && lineage.is_complete()
+                && lineage.sessions.is_empty()
+            {
+                return note(
+                    Tone::Open,
+                    html! { (message) " No event here names it, so this may stop nobody. Check the spelling." },
+                );
+            }
             return note(Tone::Proven, message);
         }
 

@@ -13,6 +13,7 @@ mod incident;
 mod incidents;
 mod lineage;
 mod overview;
+mod preview;
 mod rules;
 mod search;
 mod second_signature;

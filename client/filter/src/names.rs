@@ -131,7 +131,10 @@ impl Names<'_> {
                 .spellings(self.tenant, &given.issuer, &given.subject)?;
             let kept = match &bound {
                 Some(bound) => spellings.all().find(|spelling| *spelling == bound.subject),
-                None => self.restricted_spelling(&issuer, spellings.current(), spellings.all())?,
+                None => {
+                    let (current, all) = (spellings.current(), spellings.all());
+                    self.restricted_spelling(event.session_id(), &issuer, current, all)?
+                }
             };
             rename_initiator(
                 event,
@@ -151,8 +154,11 @@ impl Names<'_> {
     }
 
     /// Returns an older spelling of a person, if it is contained or held, and the current one is not.
+    ///
+    /// The responses are cached for one session, so the next sees a release or a new containment.
     fn restricted_spelling<'s>(
         &self,
+        session: &str,
         issuer: &str,
         current: &str,
         all: impl Iterator<Item = &'s str>,
@@ -165,6 +171,7 @@ impl Names<'_> {
             });
             let response = self.ask(GetSessionBindingRequest {
                 person,
+                session_id: session.to_owned(),
                 ..self.request()
             })?;
             Ok::<_, NameError>((response.person_contained, response.person_held))

@@ -38,7 +38,7 @@ pub struct ActionOutcome<'a> {
 /// How far an action came, the least first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reach {
-    /// It was denied or still waits, and no outcome says that it ran.
+    /// It was denied or still waits, and no outcome says that it was tried.
     Blocked,
     Reached,
     RanDespiteBlock,
@@ -52,7 +52,7 @@ impl Reach {
             .any(|it| it.status() == v1::OutcomeStatus::Denied);
         match attempt.run_despite_block() {
             Some(_) => Self::RanDespiteBlock,
-            None if attempt.shows_run() => Self::Reached,
+            None if attempt.shows_run() || attempt.try_despite_block().is_some() => Self::Reached,
             None if is_refused || attempt.fate() == Fate::Blocked => Self::Blocked,
             None => Self::Reached,
         }

@@ -255,7 +255,7 @@ def check_readers(node):
 def main():
     with tempfile.TemporaryDirectory(prefix="later-") as directory:
         os.chdir(directory)
-        os.environ["HOME"] = directory
+        os.environ.update(HOME=directory, PATH=f"{NEW}:{os.environ['PATH']}")
         launcher = NEW / "proofline-cluster"
         up = [launcher, "up", "--dir", "ledger", "--nodes", "1", "--insecure-loopback"]
         subprocess.run(up, stdout=subprocess.DEVNULL, check=True)

@@ -39,7 +39,7 @@ client_listen = "127.0.0.1:{port}"
 nodes = [{nodes}]
 client_tls = {{ certificate = "cold.tls.pem", key = "cold.tls-key.pem", roots = "clients-root.pem" }}
 """
-RAISE = "cluster upgrade --to 7 --draft --reason release --yes"
+RAISE = "cluster upgrade --reason release --yes"
 PRODUCTS = {"go": "proofline-go/", "python": "proofline-python/"}
 
 

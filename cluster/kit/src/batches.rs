@@ -217,10 +217,9 @@ pub async fn carried_out(fixture: &impl Fixture, target: &str) -> String {
     loop {
         let output = for_tenant(fixture, "auditor", &format!("payload status {target}"));
         let report = told(&output);
-        if output.status.success()
-            && report.contains("destroyed at")
-            && !report.contains("not written again")
-        {
+        let is_done = output.status.success()
+            || (report.contains("later entries have payloads") && !report.contains("not yet"));
+        if is_done && report.contains("destroyed at") && !report.contains("not written again") {
             return report;
         }
         assert!(Instant::now() < until, "{report}");

@@ -64,6 +64,7 @@ pub fn approval_digest(
 }
 
 /// Uses up the approval of a held call that entry `index` shows to have run without asking again.
+/// That includes one which is still to be given.
 pub(crate) fn consume_by_run(
     writes: &mut WriteSet<'_>,
     outcome: &v1::Event,
@@ -77,7 +78,7 @@ pub(crate) fn consume_by_run(
 
     let row = writes.read::<ApprovalRow>(Table::Approvals, &key)?;
     if let Some(mut row) =
-        row.filter(|it| it.verdict() == v1::Verdict::Allow && it.used_by.is_none())
+        row.filter(|it| it.verdict() != v1::Verdict::Deny && it.used_by.is_none())
     {
         row.used_by = Some(index.0);
         writes.put(Table::Approvals, key, &row);
@@ -193,6 +194,7 @@ impl ApprovalRequest {
         // resolve.
         let is_pending = self.row.verdict() == v1::Verdict::Unspecified
             && self.row.intent_index != 0
+            && self.row.used_by.is_none()
             && self.row.rules == rules
             && !is_lapsed(&self.row, now, version);
         let requested = if is_pending {

@@ -142,7 +142,10 @@ impl Exception {
             self.tenant,
             optional(" for ", "person"),
             optional(" before ", "expires"),
-            optional(", even where a rule names the group ", "waives"),
+            self.waives.as_ref().map_or_else(
+                || ", unless a rule names a group".to_owned(),
+                |group| format!(", even where a rule names the group {group}")
+            ),
             optional(". ", "description"),
         )
     }

@@ -515,13 +515,36 @@ fn unreadable_payment_needs_the_group_of_any_range_of_amounts() {
 
 #[test]
 fn call_that_ran_while_it_was_held_uses_up_its_approval() {
+    for runs_first in [false, true] {
+        let mut company = Company::with(&refunds("finance"));
+        let mut call = with_tool("s", "refund");
+        let request = company.hold(call.clone());
+        call.event_id = u128::from(request.intent_index).to_be_bytes().to_vec();
+        let outcome = crate::facts::outcome(&call, v1::OutcomeStatus::Succeeded);
+
+        if runs_first {
+            company.ask(outcome.clone());
+        }
+        company.approve(&request, FAY, Part::Last).unwrap();
+        if !runs_first {
+            company.ask(outcome);
+        }
+        assert_eq!(company.verdict("refund"), Verdict::RequireApproval);
+        company.assert_verifies();
+    }
+}
+
+#[test]
+fn repeat_of_a_call_that_ran_while_it_was_held_is_a_new_request() {
     let mut company = Company::with(&refunds("finance"));
     let mut call = with_tool("s", "refund");
-    let request = company.hold(call.clone());
-    company.approve(&request, FAY, Part::Last).unwrap();
-
-    call.event_id = u128::from(request.intent_index).to_be_bytes().to_vec();
+    let first = company.hold(call.clone());
+    call.event_id = u128::from(first.intent_index).to_be_bytes().to_vec();
     company.ask(crate::facts::outcome(&call, v1::OutcomeStatus::Succeeded));
-    assert_eq!(company.verdict("refund"), Verdict::RequireApproval);
+
+    let second = company.hold(with_tool("s", "refund"));
+    company.approve(&first, FAY, Part::Last).unwrap_err();
+    company.approve(&second, FAY, Part::Last).unwrap();
+    assert_eq!(company.verdict("refund"), Verdict::Allow);
     company.assert_verifies();
 }

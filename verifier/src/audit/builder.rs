@@ -14,7 +14,7 @@ use super::sample::{PayloadReader, Sessions};
 use super::{Audit, Difference, layout2};
 use crate::control::{Control, Topic};
 use crate::model::call::{self, BlockedCalls, RanDespiteBlock};
-use crate::model::{Gaps, Grants, RuleHistory};
+use crate::model::{GapKind, Gaps, Grants, RuleHistory};
 
 #[derive(Debug)]
 pub(crate) struct AuditBuilder<'a> {
@@ -206,6 +206,15 @@ impl<'a> AuditBuilder<'a> {
         }
         self.gaps.add_record(&audit.proof, query);
         audit.gaps = self.gaps.into_sorted();
+        if audit.has(Difference::UndecidedCallsInGaps) {
+            for gap in audit
+                .gaps
+                .iter_mut()
+                .filter(|it| it.kind == GapKind::Unasked)
+            {
+                "or got no verdict, and may not have run".clone_into(&mut gap.detail);
+            }
+        }
 
         for segment in &mut audit.proof.segments {
             let before = |end| audit.evidence.partition_point(|index| *index < end);

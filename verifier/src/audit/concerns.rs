@@ -30,6 +30,7 @@ impl Audit {
         };
 
         of(Topic::Refusals, self.blocked_calls_that_ran())
+            .chain(of(Topic::Refusals, self.blocked_calls_that_were_tried()))
             .chain(of(Topic::Approvals, self.missing_approvers()))
             .chain(self.target_concerns())
             .chain(of(Topic::Refusals, self.denied_after_they_ran()))
@@ -68,6 +69,16 @@ impl Audit {
             "denied or held calls",
         );
         Vec::from_iter(listed(&format!("{number} ran anyway"), calls))
+    }
+
+    fn blocked_calls_that_were_tried(&self) -> Vec<String> {
+        let attempts = self.folded.calls.attempts();
+        let ends = attempts.filter_map(|it| Some(it.try_despite_block()?.index));
+        let of_period = ends.filter(|index| *index >= self.proof.context.start.index);
+        Vec::from_iter(listed(
+            "Denied or held calls that failed or timed out, and may have had an effect",
+            of_period.map(|index| format!("entry {index}")),
+        ))
     }
 
     fn target_concerns(&self) -> Vec<String> {
@@ -194,8 +205,17 @@ impl Audit {
             Some(with_details(entry, &call.totals().phrases()))
         });
 
+        let unknown =
+            self.plain.unknown + own.iter().filter(|it| it.is_outcome_unknown()).count() as u64;
+
         let lines = [
             listed("Calls that had no outcome when the period ended", open),
+            (unknown > 0).then(|| {
+                format!(
+                    "{} ended with the outcome `unknown`",
+                    count(unknown, "call", "calls")
+                )
+            }),
             listed(
                 "Outcomes of earlier calls, which the table of calls leaves out",
                 late,

@@ -10,9 +10,9 @@ use proofline_proofs::{Activity, ActivityClass, LogEntry, Moment, activity_of};
 use proofline_proto::built_in::{CONFIRMED_IN_AGENT, UNMATCHED_OUTCOME};
 use proofline_proto::v1::Verdict;
 
-use super::Audit;
 use super::relations::UnmatchedOutcome;
 use super::tables::{CallCells, RanRow};
+use super::{Audit, Difference};
 use crate::model::Recount;
 use crate::model::call::{self, BlockedCall};
 use crate::model::call_record::CallHead;
@@ -143,6 +143,14 @@ impl Audit {
         self.add_runs_at_targets(&|first| folded.blocked(first), lists);
         self.count_runs_despite_block();
         self.recount_folded(&folded, &later);
+
+        if self.has(Difference::EndedRequests) {
+            for request in &mut self.approvals.requests {
+                let attempt = folded.calls.attempt_of(request.intent_index);
+                let run = attempt.and_then(|it| it.run_despite_block());
+                request.over_by_index = run.map_or(0, |end| end.index);
+            }
+        }
 
         self.calls
             .refusals_mut()

@@ -71,9 +71,14 @@ differences! {
     6 => {
         /// A pack lists who approved a call for which group.
         ApproversTable,
+        /// A request whose call ran without an answer no longer waits.
+        EndedRequests,
+        /// A reach is a lower bound if the ledger may have rejected a report of its sessions.
+        RejectionsInReach,
         /// The evidence for a control counts the blocked calls that a target saw run.
         TargetRunsInControls,
-
+        /// The gap of unasked calls says that it includes those without a verdict.
+        UndecidedCallsInGaps,
         /// A call is one row however often it was asked for, and the sample is drawn from these rows.
         WholeCalls,
     }

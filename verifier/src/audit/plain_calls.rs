@@ -26,6 +26,8 @@ pub(super) struct PlainCalls {
     entries: Vec<u64>,
     /// Their first reports, in order.
     pub(super) firsts: Vec<u64>,
+    /// How many of them have the outcome `unknown`.
+    pub(super) unknown: u64,
     /// The rows of each [`CallTable`] with the entries of their calls, as deflated JSON.
     tables: [Vec<u8>; 2],
 }
@@ -57,8 +59,10 @@ impl PlainCalls {
             };
             open.entry(group).or_default().add(&entry);
             if let Some(ended) = (number == *last).then(|| open.remove(&group)).flatten()
-                && let Some(rows) = ended.rows()
+                && let calls = ended.calls.whole()
+                && let Some(rows) = ended.rows(&calls)
             {
+                plain.unknown += calls.iter().filter(|it| it.is_outcome_unknown()).count() as u64;
                 plain.entries.extend(ended.entries);
                 waiting.extend(rows);
             }
@@ -129,7 +133,7 @@ impl OpenGroup {
     }
 
     /// Returns the rows of each call in each table; `None` unless all calls are plain.
-    fn rows(&self) -> Option<BTreeMap<u64, [Vec<Row>; 2]>> {
+    fn rows(&self, calls: &[Call]) -> Option<BTreeMap<u64, [Vec<Row>; 2]>> {
         let row = |call: &Call| {
             let first = call.first_report().filter(|_| is_plain(call))?.index;
             let record = CallRecord {
@@ -141,7 +145,7 @@ impl OpenGroup {
             };
             Some((first, CallTable::ALL.map(|it| it.rows(&record))))
         };
-        self.calls.whole().iter().map(row).collect()
+        calls.iter().map(row).collect()
     }
 }
 

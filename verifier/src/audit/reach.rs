@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proofline_proofs::LogEntry;
 use proofline_proofs::internal::{MissingList, ProvenLists, WalkResult, walk_of_subjects};
 use proofline_proto::v1;
 
 use super::{Audit, Difference};
 use crate::control::Topic;
-use crate::model::{self, Containment, Incident, QuantityTally, Reach};
+use crate::model::{self, Containment, Incident, QuantityTally, Reach, call};
 
 /// The kind and the id of each subject, and the entry at which their reach ends.
 type ReachKey = (BTreeSet<(i32, String)>, Option<u64>);
@@ -129,15 +130,27 @@ impl Audit {
         } else {
             QuantityTally::for_layout_5()
         };
-        entries.for_each(|entry| tally.add(&entry));
+        let mut lacks_report = false;
+        for entry in entries {
+            tally.add(&entry);
+            lacks_report |= self.has(Difference::RejectionsInReach) && self.may_lack_report(&entry);
+        }
         WalkedReach {
             reach: Reach {
                 allowed: tally.totals(),
                 despite_block: tally.despite_block(),
             },
             is_complete,
-            is_lower_bound: tally.is_lower_bound(),
+            is_lower_bound: tally.is_lower_bound() || lacks_report,
         }
+    }
+
+    /// Returns whether the ledger has later rejected an event of an entry's session, or of an unknown one.
+    fn may_lack_report(&self, entry: &LogEntry) -> bool {
+        self.gaps.iter().any(|gap| {
+            (gap.sessions.contains(call::session_id(entry)) || gap.sessions.contains(""))
+                && gap.from_unix_ns.max(gap.to_unix_ns) >= entry.committed_unix_ns
+        })
     }
 
     /// Returns a query for each incident and each containment that the tables show.

@@ -1,6 +1,6 @@
 //! Gaps: what went unrecorded, unwatched or undecided, by the log's own account.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proofs::{Activity, ActivityClass, LogEntry, RecordContext, RecordProof};
 use proofline_proto::logs;
@@ -59,6 +59,8 @@ pub struct Gap {
     pub detail: String,
     /// The entry that reports it.
     pub index: Option<u64>,
+    /// The sessions of rejected events. The empty id stands for those that name none.
+    pub sessions: BTreeSet<String>,
 }
 
 impl Gap {
@@ -71,6 +73,7 @@ impl Gap {
             count: None,
             detail: String::new(),
             index: None,
+            sessions: BTreeSet::new(),
         }
     }
 
@@ -102,6 +105,7 @@ impl Gaps {
         match (&entry.body, &entry.event) {
             (Body::Rejection(rejection), _) if rejection.is_gap() => self.add_rejection(Gap {
                 count: Some(1),
+                sessions: [rejection.session_id.clone()].into(),
                 detail: rejection
                     .reason()
                     .label()
@@ -275,6 +279,7 @@ impl Gaps {
         match self.gaps.get_mut(at) {
             Some(known) => {
                 known.to_unix_ns = gap.from_unix_ns;
+                known.sessions.extend(gap.sessions);
                 known.count = known.count.map(|count| count + 1);
             }
             None => self.gaps.push(gap),

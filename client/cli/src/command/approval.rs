@@ -403,9 +403,9 @@ async fn answer(
     }
 
     let effect = match verdict {
-        v1::Verdict::Allow if approval.partial => "approves",
-        v1::Verdict::Allow => "lets through",
-        _ => "refuses",
+        v1::Verdict::Allow if approval.partial => "to approve",
+        v1::Verdict::Allow => "to let through",
+        _ => "to refuse",
     };
     err!(
         "{effect} {}: {}\n{}",

@@ -462,7 +462,9 @@ pub(super) async fn list(
     connection: &Connection,
 ) -> Result<CommandOutput> {
     // A node without a leader answers too, from what it had applied.
+    let mut exit = Exit::Done;
     if let Err(error) = connection.with_short_timeout().client.all_published().await {
+        exit = Exit::Undecided;
         errln!(
             "warning: {}",
             could_not_check("whether this list is current", &error.into())
@@ -479,10 +481,8 @@ pub(super) async fn list(
     let headings = [
         "ID", "ACTION", "TARGET", "TARGETS", "BEGAN", "BY", "REASON", "STATE",
     ];
-    Ok(CommandOutput::new(
-        table(headings, list.containments.iter().map(row)),
-        list,
-    ))
+    let text = table(headings, list.containments.iter().map(row));
+    Ok(CommandOutput::new(text, list).with_exit(exit))
 }
 
 fn row(containment: &Containment) -> [String; 8] {

@@ -10,6 +10,7 @@ const DANA: &str = "dana@acme.example";
 struct Fixture {
     service: FilterService,
     known_agents: Vec<String>,
+    is_dana_contained: bool,
     /// `None` in an outage.
     head: Option<v1::GetCollectorHeadResponse>,
     _directory: TempDir,
@@ -43,6 +44,7 @@ impl Fixture {
         Self {
             service: FilterService::new(&profile, "gateway", directory.path()).unwrap(),
             known_agents: Vec::new(),
+            is_dana_contained: false,
             head: Some(v1::GetCollectorHeadResponse {
                 registration: Some(v1::RegisterCollector {
                     tenant_id: "acme".to_owned(),
@@ -73,6 +75,8 @@ impl Fixture {
                     let asked = v1::GetSessionBindingRequest::decode(&*call.request).unwrap();
                     let binding = v1::GetSessionBindingResponse {
                         agent_known: self.known_agents.contains(&asked.agent_id),
+                        person_contained: self.is_dana_contained
+                            && asked.person.is_some_and(|it| it.subject == DANA),
                         ..Default::default()
                     };
                     call.response = Some(binding.encode_to_vec());
@@ -354,4 +358,28 @@ fn no_key_is_created_while_the_ledger_lists_none() {
     let given = item(&event(Body::ActionIntent(intent)), &[(ARGUMENTS, &command)]);
     let error = fixture.respond(FilterStep::Record, vec![given]).error;
     assert!(error.contains("pseudonym.key is missing"), "{error}");
+}
+
+#[test]
+fn new_session_sees_the_containment_of_a_clear_address_begin_and_end() {
+    let mut fixture = Fixture::new();
+    for (session, is_contained, is_clear) in [
+        ("before", false, false),
+        ("during", true, true),
+        ("after", false, false),
+        ("during", false, true),
+    ] {
+        let mut event = event(Body::RunStarted(Default::default()));
+        event.session.get_or_insert_default().session_id = session.to_owned();
+        let attribution = event.attribution.get_or_insert_default();
+        attribution.initiator.get_or_insert_default().subject = DANA.to_owned();
+
+        fixture.is_dana_contained = is_contained;
+        let (signed, _) = fixture.run(FilterStep::Sign, item(&event, &[]));
+        assert_eq!(
+            signed.initiator().unwrap().subject == DANA,
+            is_clear,
+            "{session}"
+        );
+    }
 }

@@ -381,5 +381,9 @@ fn unresolved(at: &RequestContext, list: &UnresolvedIntents) -> Html {
             p.muted { "The oldest " (UNRESOLVED_MAX) ". The command below lists all." }
         }
         (table(&["Intent", "Session", "Since"], "No outcome is more than a minute overdue.", rows))
+        p.muted {
+            "When a relay stops waiting, a call moves to those with "
+            a href=(at.link("/calls", "outcome", "unknown")) { "an unknown outcome" } "."
+        }
     }
 }

@@ -9,7 +9,7 @@ use proofline_views::{
     clock::now_ns, command_file::CommandFile, describe, rules::changes::RuleChanges,
 };
 
-use super::decide::{CommandPreview, PreviewScreen};
+use super::preview::{CommandPreview, PreviewScreen};
 use crate::{
     context::RequestContext,
     html::{self, Tone, note, panel, text, time, words},

@@ -3,23 +3,24 @@
 #
 #   run.sh PROGRAMS [ARGUMENTS OF pytest]
 #
-# PROGRAMS is the directory with the programs. Needs python3 with venv, unshare and ip. The first run downloads into the cache;
+# PROGRAMS is the directory with the programs. Needs micromamba, unshare and ip. The first run downloads into the cache;
 # the tests themselves can reach only loopback.
 set -euo pipefail
+shopt -s inherit_errexit
 
 LITELLM='litellm[proxy]==1.108.36'
-CONTEXTFORGE='mcp-contextforge-gateway==1.0.7.post20260921'
+CONTEXTFORGE='mcp-contextforge-gateway==1.1.0'
 
 here="$(cd "$(dirname "$0")" && pwd)"
 cache="${PROOFLINE_CACHE:-$HOME/.cache/proofline}"
 programs="$(realpath --canonicalize-existing "${1:?usage: run.sh PROGRAMS [ARGUMENTS OF pytest]}")"
 
-# Each has an environment of its own, because their dependencies conflict.
+# Each has an environment of its own, because their dependencies conflict. ContextForge runs on no later Python.
 install() { # REQUIREMENT
   local prefix
   prefix="$cache/python-suites/$(sha256sum <<<"$1" | cut -c1-16)"
   if [ ! -e "$prefix/installed" ]; then
-    python3 -m venv --clear "$prefix"
+    micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge python=3.13 pip >&2
     "$prefix/bin/pip" install --quiet "$1" >&2
     touch "$prefix/installed"
   fi

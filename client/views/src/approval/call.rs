@@ -112,7 +112,10 @@ impl PendingCall {
             Ok(PayloadRead::Given { .. }) => {
                 "the kept arguments are not those that the approval would cover".to_owned()
             }
-            Ok(PayloadRead::Erased { by }) => format!("{NOT_KEPT}: entry {} erased them", by.0),
+            Ok(PayloadRead::Erased { by }) => format!(
+                "nobody can see what this call does: entry {} erased its arguments",
+                by.0
+            ),
             Ok(PayloadRead::NotHeld(Reason::PayloadExpired)) => {
                 "nobody can see what this call does: its arguments have expired".to_owned()
             }

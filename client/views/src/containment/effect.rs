@@ -9,7 +9,7 @@ use proofline_verifier::{
     LogEntry, RAN_DESPITE_BLOCK,
     model::{
         call,
-        fold::{Call, Calls},
+        fold::{Call, Calls, End},
     },
 };
 use schemars::JsonSchema;
@@ -42,6 +42,9 @@ pub struct ContainmentEffect {
     /// Denied actions that ran anyway, each once, ordered by intent. Their outcomes may follow the
     /// release.
     pub carried_out: Vec<BlockedAction>,
+    /// Denied actions that were reported as failed or timed out, and so may have had an effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tried: Vec<BlockedAction>,
     /// Why `carried_out` may lack calls whose outcomes it did not cover. Absent if those were read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub later_outcomes_unknown: Option<String>,
@@ -204,6 +207,16 @@ impl SessionCalls {
             resource,
         })
     }
+
+    fn ended_by(&self, attempt: &Call, end: &End) -> Option<BlockedAction> {
+        let action = self.action(attempt)?;
+        Some(BlockedAction {
+            index: end.index.into(),
+            intent_index: action.intent_index.into(),
+            tool: action.tool,
+            resource: action.resource,
+        })
+    }
 }
 
 /// A node may have swept a call with its ended log, so such calls are read from their sessions.
@@ -316,6 +329,7 @@ impl ContainmentEffect {
     /// release. The log records the query.
     pub async fn read_later_outcomes(&mut self, connection: &Connection) {
         self.later_outcomes_unknown = None;
+        self.tried.clear();
         for (tenant, reports) in self.blocked_reports.clone() {
             let sessions = reports.values().cloned().collect();
             let from = reports.keys().copied().fold(u64::MAX, u64::min);
@@ -334,14 +348,14 @@ impl ContainmentEffect {
                     let mut ends = attempt.ends.iter();
                     ends.find(|end| end.shows_run && end.index >= first.index.max(began))
                 });
-                if let Some((end, action)) = run.zip(read.action(attempt)) {
-                    self.add_carried_out(&BlockedAction {
-                        index: end.index.into(),
-                        intent_index: action.intent_index.into(),
-                        tool: action.tool,
-                        resource: action.resource,
-                    });
+                if let Some(action) = run.and_then(|end| read.ended_by(attempt, end)) {
+                    self.add_carried_out(&action);
                 }
+
+                let tried = attempt.try_despite_block();
+                let tried = tried.and_then(|end| read.ended_by(attempt, end));
+                self.tried
+                    .extend(tried.filter(|it| !self.tried.contains(it)));
             }
             self.later_outcomes_unknown = self.later_outcomes_unknown.take().or(read.gap);
         }

@@ -71,6 +71,8 @@ pub struct SessionNode {
     parent: Option<String>,
     /// The sessions that claim to have spawned it, each with the agent that it named.
     spawners: BTreeSet<(String, String)>,
+    /// The session whose hand-off began it, and whose containments cover it.
+    sender: Option<String>,
     pub credentials: BTreeSet<String>,
     /// Those of them that somebody other than the agent reported.
     pub observed_credentials: BTreeSet<String>,
@@ -363,9 +365,26 @@ impl LiveLineage {
         &self,
         is_top: impl Fn(&str, &SessionNode) -> bool,
     ) -> Vec<(usize, &str, &SessionNode)> {
+        self.tree_with(is_top, false)
+    }
+
+    /// Like [`Self::tree`], with all that a containment of the tops would cover: hand-offs too.
+    pub fn covered(
+        &self,
+        is_top: impl Fn(&str, &SessionNode) -> bool,
+    ) -> Vec<(usize, &str, &SessionNode)> {
+        self.tree_with(is_top, true)
+    }
+
+    fn tree_with(
+        &self,
+        is_top: impl Fn(&str, &SessionNode) -> bool,
+        has_hand_offs: bool,
+    ) -> Vec<(usize, &str, &SessionNode)> {
         let mut children = BTreeMap::<&str, Vec<_>>::new();
         for (id, session) in &self.sessions {
-            for above in session.above() {
+            let sender = session.sender.as_ref().filter(|_| has_hand_offs);
+            for above in session.above().chain(sender) {
                 children
                     .entry(above)
                     .or_default()
@@ -445,9 +464,10 @@ impl LiveLineage {
                 .insert((session_id.clone(), spawn.child_agent_id.clone()));
         }
 
-        self.sessions
-            .entry(session_id.clone())
-            .or_default()
-            .add(entry.index.0, event, keys);
+        let node = self.sessions.entry(session_id.clone()).or_default();
+        node.add(entry.index.0, event, keys);
+        if let Some(relations) = call::relations(entry).filter(|it| !it.handed_off_by.is_empty()) {
+            node.sender = Some(relations.handed_off_by.clone());
+        }
     }
 }

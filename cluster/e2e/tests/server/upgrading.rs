@@ -65,18 +65,16 @@ async fn upgrade_needs_two_registrars_and_all_members() {
         "--signer",
         &signers[1],
     ];
-    for (to, advice) in [("7", "give --draft"), ("8", "upgrade `proofline`")] {
-        let arguments = [&upgrade[..], &["--to", to]].concat();
-        expect(&world.run("admin", &arguments), 2, advice);
-    }
+    let unknown = [&upgrade[..], &["--to", "8"]].concat();
+    expect(&world.run("admin", &unknown), 2, "upgrade `proofline`");
     expect(&world.run("admin", &upgrade), 0, "proven in the tree");
     expect(
         &world.run("admin", &["cluster", "status"]),
         0,
-        "apply version   6\n",
+        "apply version   7\n",
     );
     let again = world
-        .command(&["alice", "bob"], raise(6))
+        .command(&["alice", "bob"], raise(7))
         .await
         .unwrap_err();
     assert_eq!(reason(&again), "ALREADY_DONE");
@@ -89,7 +87,7 @@ async fn upgrade_needs_two_registrars_and_all_members() {
     expect(
         &world.run("admin", &["cluster", "status"]),
         0,
-        "apply version   6\n",
+        "apply version   7\n",
     );
 }
 

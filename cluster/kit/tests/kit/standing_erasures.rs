@@ -5,7 +5,8 @@ use proofline_client::{PayloadState, PayloadUpload};
 use proofline_cluster::TENANT;
 use proofline_kit::{
     AuditFile, Collector, Kit,
-    batches::{append_drafts, call, carried_out, given, read, upload},
+    batches::{append_drafts, call, carried_out, erase, for_tenant, given, read, upload},
+    expect,
     prelude::*,
 };
 
@@ -167,4 +168,20 @@ async fn upgrade_lists_earlier_orders_and_holds_and_leaves_them_alone() {
     let erase = format!("payload erase {PERSON} --ground request");
     assert_eq!(it.signed(REGISTRAR_NAMES, &erase).exit_code, 0);
     carried_out(&it.kit, PERSON).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_is_not_erased_once_later_entries_have_payloads() {
+    let mut it = Deferred::start(Kit::start()).await;
+    it.release("");
+    erase(&it.kit, "--session s");
+    for target in [PERSON, "--session s"] {
+        carried_out(&it.kit, target).await;
+    }
+
+    it.store("s", "a new question").await;
+    for target in [PERSON, "--session s"] {
+        let status = for_tenant(&it.kit, "auditor", &format!("payload status {target}"));
+        expect(&status, DEGRADED.into(), "later entries have payloads");
+    }
 }

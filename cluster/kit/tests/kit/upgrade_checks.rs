@@ -5,7 +5,7 @@ use std::{fs, process::Output};
 use proofline_kit::{Kit, REGISTRARS, expect, in_checkout, inputs::RULES, prelude::*, told};
 use serde_json::Value;
 
-const UPGRADE: &str = "cluster upgrade --yes";
+const UPGRADE: &str = "cluster upgrade --to 6 --yes";
 
 const VOLUME: &str = r#"@id("volume") @containment("deny") @severity("low")
 forbid(principal, action in Action::"intent", resource)
@@ -85,4 +85,21 @@ fn checks_that_cannot_run_say_so() {
     expect(&signed, 0, "could not check the cluster's health");
     expect(&signed, 0, "could not check the rules and tool maps");
     expect(&signed, 0, "could not check the releases of the clients");
+}
+
+#[test]
+fn containment_that_pseudonyms_would_escape_is_named() {
+    let kit = Kit::with_apply_version(6);
+    for id in ["tok-7", "robot@acme.example"] {
+        let contain = format!("contain credential {id} --tenant acme --reason test");
+        let signed = format!("{contain} --signer {}", kit.signer("rita"));
+        expect(&kit.typed("admin", &signed), 0, "in force");
+    }
+
+    let warnings = kit.upgrade();
+    assert!(
+        warnings.contains("containment 2 has an address"),
+        "{warnings}"
+    );
+    assert!(!warnings.contains("containment 1 has"), "{warnings}");
 }

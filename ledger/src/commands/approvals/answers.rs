@@ -112,6 +112,10 @@ fn resolve(
 
     let previous = row.clone();
     row.verdict = request.verdict;
+    // A call that ran while it was held has used its approval, but a refusal still stops its repeats.
+    row.used_by = row
+        .used_by
+        .filter(|_| request.verdict() == v1::Verdict::Allow);
     row.expires_unix_ns = request.expires_unix_ns;
     row.resolved_index = index.0;
     row.is_confirmation = request.confirmation;

@@ -146,6 +146,12 @@ impl Call {
         outcomes.min_by_key(|end| (Reverse(end.rank), doubt(end)))
     }
 
+    /// Returns whether it has ended, and nobody knows how.
+    pub fn is_outcome_unknown(&self) -> bool {
+        self.outcome()
+            .is_some_and(|it| it.status() == OutcomeStatus::Unknown)
+    }
+
     /// Returns whether an end shows that it ran.
     pub fn shows_run(&self) -> bool {
         self.ends.iter().any(|end| end.shows_run)
@@ -164,6 +170,19 @@ impl Call {
         };
         let mut ends = self.ends.iter().filter(|_| !self.is_self_test());
         ends.find(|end| end.is_flagged || follows_block(end))
+    }
+
+    /// Returns the first end by which a blocked attempt failed or timed out, and so may have had an
+    /// effect. That of telemetry does not count, because frameworks report a denial as a failure.
+    pub fn try_despite_block(&self) -> Option<&End> {
+        let was_tried = |end: &&End| {
+            matches!(
+                end.status(),
+                OutcomeStatus::Failed | OutcomeStatus::TimedOut
+            ) && self.report_of(end.index).is_some_and(|it| !it.is_unasked)
+        };
+        let is_blocked = self.fate() == Fate::Blocked && !self.is_self_test();
+        self.ends.iter().filter(|_| is_blocked).find(was_tried)
     }
 
     /// Returns whether an attempt counts as run.

@@ -29,7 +29,10 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
         super::continuing::find(&report.effect.containment, Duration::MAX, connection).await;
     let (notified, outlets) =
         super::outlets::describe(&report.effect.containment, tenant, |_| true, connection).await;
-    let target_warning = target_warning(&report.effect, connection).await;
+    let lacking_keys = lacking_keys(&report.effect, connection).await;
+    let target_warning = target_warning(&report.effect, connection)
+        .await
+        .or(lacking_keys.clone());
     let doubt = target_warning
         .as_ref()
         .map_or_else(String::new, |it| format!("{it}\n"));
@@ -67,6 +70,7 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
     let text = format!(
         "{doubt}{}{}{notified}{}{at_targets}\n{entries}",
         served_line(&report.effect)
+            + &tried_line(&report.effect.tried)
             + &first_lines(&report.effect)
             + &undecided_line(&report.effect),
         summary(&report.effect),
@@ -77,6 +81,8 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
     let reconciled = report.effect.targets.as_ref();
     let exit = if reconciled.is_some_and(TargetReport::lacks_entries)
         || report.effect.later_outcomes_unknown.is_some()
+        || !report.effect.tried.is_empty()
+        || lacking_keys.is_some()
     {
         Exit::Undecided
     } else {
@@ -103,6 +109,19 @@ async fn target_warning(effect: &ContainmentEffect, connection: &Connection) -> 
     }
 }
 
+/// A person has one pseudonym for each key of the tenant, and a containment covers one.
+async fn lacking_keys(effect: &ContainmentEffect, connection: &Connection) -> Option<String> {
+    let person = effect
+        .containment
+        .subject()
+        .filter(|it| it.kind() == v1::TargetKind::Person)?;
+    if !names::had_several_sets(&person.tenant_id, connection).await {
+        return None;
+    }
+    let lacking = names::lacking_keys(&person.tenant_id, connection).await;
+    lacking.unwrap_or_else(|error| Some(could_not_check("the keys of the tenant", &error)))
+}
+
 /// The first line says what a responder needs first: whether the agent continued despite the
 /// denials.
 fn violations_line(carried_out: &[BlockedAction]) -> String {
@@ -120,6 +139,17 @@ fn violations_line(carried_out: &[BlockedAction]) -> String {
         ),
     };
     format!("{}\n", escape(&line))
+}
+
+fn tried_line(tried: &[BlockedAction]) -> String {
+    let line = |action: &BlockedAction| {
+        format!(
+            "a denied call failed or timed out, so it may have had an effect: entry {} ({})\n",
+            action.index,
+            escape(&in_words(action))
+        )
+    };
+    tried.iter().map(line).collect()
 }
 
 fn served_line(effect: &ContainmentEffect) -> String {

@@ -32,6 +32,9 @@ pub(crate) struct OutcomeArguments {
     /// Outcome of the call
     #[arg(value_enum)]
     pub(crate) status: StatusName,
+    /// Number of records that the call touched [default for a success: those that it requested]
+    #[arg(long, value_name = "COUNT")]
+    pub(crate) records: Option<u64>,
     #[command(flatten)]
     pub(crate) identity: CollectorArguments,
 }
@@ -92,6 +95,7 @@ pub(super) async fn run(
     connection: &Connection,
 ) -> Result<CommandOutput> {
     let OutcomeArguments {
+        records,
         permit,
         status,
         identity,
@@ -122,6 +126,7 @@ pub(super) async fn run(
         outcome.records = asked.requested_records;
         outcome.amount_minor = asked.amount_minor;
     }
+    outcome.records = records.unwrap_or(outcome.records);
 
     match &permit {
         ActionName::Allowed(permit) => match collector.report_on(&permit.event_id, outcome).await {

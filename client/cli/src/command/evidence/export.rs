@@ -196,10 +196,6 @@ pub(crate) async fn export(
         return Err(error.into());
     }
 
-    write_export(&order.out, &bytes, order.existing, order.payloads.readers())
-        .with_context(|| order.out.display().to_string())?;
-
-    // A file that does not verify is evidence against the ledger, so it is kept.
     let held = held.map(|(checkpoint, _)| HeldCheckpoint {
         checkpoint,
         proof: None,
@@ -223,6 +219,25 @@ pub(crate) async fn export(
         report,
     };
 
+    // A file with the whole window has the rejections too.
+    let mut rejected = None;
+    if !question.starts.is_empty() && checked.report.integrity() == Integrity::Verified {
+        rejected = sessions.rejected_reports(&summary, connection).await?;
+    }
+
+    // Whoever verifies the file later cannot ask the nodes, so no file is written that does not say it.
+    if rejected.is_some() && arguments.known_gap.is_none() {
+        let again = ExportOptions {
+            known_gap: rejected,
+            ..arguments
+        };
+        return Box::pin(export(given, control, again, connection)).await;
+    }
+
+    // A file that does not verify is evidence against the ledger, so it is kept.
+    write_export(&order.out, &bytes, order.existing, order.payloads.readers())
+        .with_context(|| order.out.display().to_string())?;
+
     // The file and its report are output even if the checkpoint cannot be compared.
     let (held, undecided) = match compared(
         &checked,
@@ -243,27 +258,7 @@ pub(crate) async fn export(
         None => query_result::nothing_found(&summary).to_owned(),
     };
     let mut text = format!("{name}: {} bytes\n{}{note}", bytes.len(), checked.report);
-
-    // A file with the whole window has the rejections too.
-    let mut rejected = None;
-    if !question.starts.is_empty() {
-        rejected = sessions.rejected_reports(&summary, connection).await?;
-        text.extend(rejected.iter().map(|it| format!("INCOMPLETE: {it}\n")));
-    }
-
-    // Whoever verifies the file later cannot ask the nodes, so the file must say it.
-    if rejected.is_some()
-        && arguments.known_gap.is_none()
-        && undecided.is_none()
-        && checked.report.integrity() == Integrity::Verified
-    {
-        let again = ExportOptions {
-            force: true,
-            known_gap: rejected,
-            ..arguments
-        };
-        return Box::pin(export(given, control, again, connection)).await;
-    }
+    text.extend(rejected.iter().map(|it| format!("INCOMPLETE: {it}\n")));
 
     let gap = checked
         .report

@@ -1,10 +1,13 @@
 //! `proofline payload status`
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use proofline_proto::v1;
 use proofline_verifier::escape;
 use proofline_views::{
-    self as views, Connection, describe, names,
+    self as views, Connection, describe,
+    error::could_not_check,
+    lineage::{self, Completeness, Window, WindowBound},
+    names,
     retention::{RelayDeadline, WaitingErasures},
 };
 
@@ -15,6 +18,9 @@ use crate::{
     exit::Exit,
     output::{CommandOutput, facts, table, waiting_lines},
 };
+
+const LATER_PAYLOADS: &str =
+    "NOT ERASED: later entries have payloads. To cover those, erase again\n";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatusArguments {
@@ -141,12 +147,25 @@ async fn status_of(mut target: TargetArguments, connection: &Connection) -> Resu
         ("of telemetry", deadline(&found.relay_telemetry_copies)),
     ]);
 
-    let later = if found.nodes.iter().any(|node| node.keys > 0) && is_subject {
-        "NOT ERASED: the person has payloads in later entries. To cover those, erase again\n"
-    } else if request.session_id.is_empty() {
-        ""
+    let has_later = if request.session_id.is_empty() {
+        Ok(is_subject && found.nodes.iter().any(|node| node.keys > 0))
     } else {
-        "It does not cover the payloads of the session's later entries\n"
+        has_later_payloads(&request, found.erased_by, connection).await
+    };
+    let (later, exit) = match has_later {
+        Ok(false) => (String::new(), exit),
+        Ok(true) => (LATER_PAYLOADS.to_owned(), Exit::Degraded),
+        Err(error) => {
+            let line = could_not_check("whether later entries have payloads", &error) + "\n";
+            (
+                line,
+                if exit == Exit::Done {
+                    Exit::Undecided
+                } else {
+                    exit
+                },
+            )
+        }
     };
     let text = format!(
         "erased at index {}, committed at {}\n\
@@ -164,6 +183,41 @@ async fn status_of(mut target: TargetArguments, connection: &Connection) -> Resu
     };
     let output = CommandOutput::new(text, found).with_exit(exit);
     Ok(with_quotes(output, quotes.as_deref()))
+}
+
+/// Returns whether a session has payloads in entries after its erasure. The log records the query.
+async fn has_later_payloads(
+    request: &v1::GetErasureRequest,
+    erased_by: u64,
+    connection: &Connection,
+) -> Result<bool> {
+    let key = lineage::key(
+        &request.tenant_id,
+        v1::Dimension::Session,
+        &request.session_id,
+    );
+    let window = Window {
+        from: Some(WindowBound::Index(erased_by)),
+        to: None,
+        purpose: "checking an erasure".to_owned(),
+    };
+
+    let mut has_payloads = false;
+    let results = lineage::each_entry(&[key], &window, connection, |entry| {
+        has_payloads |= entry
+            .event
+            .as_ref()
+            .is_some_and(|it| !it.payloads.is_empty());
+    })
+    .await?;
+
+    match results
+        .iter()
+        .find(|it| it.completeness() != Completeness::Complete)
+    {
+        Some(result) if !has_payloads => bail!(result.detail()),
+        _ => Ok(has_payloads),
+    }
 }
 
 /// Returns the spelling of a person whose erasure is furthest behind, among those that entries have

@@ -194,6 +194,12 @@ fn violations(at: &RequestContext, effect: &ContainmentEffect) -> Html {
                 }
             }
         }
+        @if !effect.tried.is_empty() {
+            (note(Tone::Open, html! {
+                strong { (html::count(effect.tried.len(), "denied call")) " failed or timed out, and may have had an effect:" }
+                @for action in &effect.tried { " " (at.entry(action.index.0)) " " (text(&action.tool)) }
+            }))
+        }
         @if effect.carried_out.is_empty() {
             p { "No denied call was reported as run." }
         } @else {

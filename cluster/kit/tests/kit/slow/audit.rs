@@ -2,6 +2,7 @@
 
 mod across_logs;
 mod altered;
+mod doubts;
 mod further_reports;
 mod heirs;
 mod judgements;

@@ -5,15 +5,18 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, anyhow};
+use proofline_client::has_address;
 use proofline_ledger::{BundleFile, Mode, RuleProblem, RuleSet};
-use proofline_proto::{feature::Feature, logs, v1};
+use proofline_proto::{feature::Feature, v1};
 use proofline_tools::ToolMap;
 use proofline_views::{
     self as views, Connection, Listing,
     clock::{HOUR_NS, now_ns},
     cluster::redundancy,
+    containment::Containment,
+    describe,
     error::could_not_check,
-    lineage::{self, Window, WindowBound},
+    lineage::{self, Completeness, Window, WindowBound},
     names,
     retention::WaitingErasures,
     rules::format_problems,
@@ -23,7 +26,7 @@ use crate::command::{access::operator::clear_subject_warning, rules::pack::PACKS
 
 const BACKUP_AGE_MAX_HOURS: u64 = 24;
 /// How far back to look for rules that fail.
-const RECENT_ENTRIES: u64 = 20_000;
+const RECENT_NS: u64 = 7 * 24 * HOUR_NS;
 
 /// Facts whose values change at the upgrade that brings a feature, and how.
 const CHANGED_FACTS: [(Feature, &[&str], &str); 5] = [
@@ -128,6 +131,13 @@ async fn check_tenants(to: u32, connection: &Connection) -> Result<Vec<String>> 
                     .to_owned(),
             );
         }
+        lines.extend(
+            in_force
+                .value
+                .containments
+                .iter()
+                .filter_map(check_clear_target),
+        );
         warnings.extend(lines.iter().map(|line| format!("tenant {tenant}: {line}")));
     }
 
@@ -155,6 +165,21 @@ async fn check_tenants(to: u32, connection: &Connection) -> Result<Vec<String>> 
         }
     }));
     Ok(warnings)
+}
+
+/// Collectors keep the spelling of a contained person, session or agent, and of nothing else.
+fn check_clear_target(containment: &Containment) -> Option<String> {
+    use v1::TargetKind::{AgentInstance, Credential, Server};
+
+    let target = containment.targets.iter().find(|it| {
+        matches!(it.kind(), AgentInstance | Credential | Server) && has_address(&it.id)
+    })?;
+    Some(format!(
+        "containment {} has an address in clear, and new events have its pseudonym. Contain {} \
+         again, from a profile with the tenant's keys",
+        containment.containment_id,
+        describe::target(target)
+    ))
 }
 
 fn check_backup(reported: Option<&v1::Redundancy>) -> Option<String> {
@@ -221,13 +246,8 @@ async fn check_rules(to: u32, connection: &Connection) -> Result<Vec<String>> {
 
 /// Names the rules that have lately failed to evaluate, which has not stopped the calls so far.
 async fn check_failing_rules(set: &RuleSet, connection: &Connection) -> Result<Vec<String>> {
-    let request = v1::ClusterStatusRequest {};
-    let nodes = connection.client.send(&request).await?.nodes;
-    let end = nodes.iter().map(|it| it.tree_size).max().unwrap_or(0);
     let window = Window {
-        from: Some(WindowBound::Index(
-            end.saturating_sub(RECENT_ENTRIES).max(logs::start(end)),
-        )),
+        from: Some(WindowBound::UnixNs(now_ns().saturating_sub(RECENT_NS))),
         to: None,
         purpose: "checking an upgrade".to_owned(),
     };
@@ -237,6 +257,7 @@ async fn check_failing_rules(set: &RuleSet, connection: &Connection) -> Result<V
         .filter(|it| it.stops() && it.mode == Mode::Enforce);
     let stopping = Vec::from_iter(stopping.map(|it| it.id.as_str()));
     let mut failures = BTreeMap::<String, u64>::new();
+    let mut gap = None;
     for tenant in views::collector::list(None, connection)
         .await?
         .value
@@ -245,7 +266,7 @@ async fn check_failing_rules(set: &RuleSet, connection: &Connection) -> Result<V
         let keys = stopping
             .iter()
             .map(|id| lineage::key(&tenant, v1::Dimension::Rule, id));
-        lineage::each_entry(&Vec::from_iter(keys), &window, connection, |entry| {
+        let results = lineage::each_entry(&Vec::from_iter(keys), &window, connection, |entry| {
             let allowed = entry
                 .decision
                 .iter()
@@ -256,15 +277,21 @@ async fn check_failing_rules(set: &RuleSet, connection: &Connection) -> Result<V
             failed.for_each(|it| *failures.entry(it.rule_id.clone()).or_default() += 1);
         })
         .await?;
+
+        let mut incomplete = results
+            .iter()
+            .filter(|it| it.completeness() != Completeness::Complete);
+        gap = gap.or(incomplete.next().map(|it| anyhow!(it.detail())));
     }
 
+    let unchecked = gap.map(|it| could_not_check("whether further rules fail to evaluate", &it));
     let warnings = failures.iter().map(|(rule, count)| {
         format!(
-            "rule {rule} has failed to evaluate on {count} recent calls that were allowed, and will \
+            "rule {rule} has failed to evaluate on {count} allowed calls in the last week, and will \
              stop such calls. Correct it, or add @on_error(\"alert\")"
         )
     });
-    Ok(warnings.collect())
+    Ok(warnings.chain(unchecked).collect())
 }
 
 /// Warns if a shipped pack is active, and activating it again would change a rule.
