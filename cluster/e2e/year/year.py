@@ -100,9 +100,16 @@ class Year(Site):
 
     def add_relay(self, name):
         self.join(name, f"collector {name} --tenant acme --relay")
+        if self.relay_ports:
+            self.share_keys(name)
         port = self.relay_ports[name] = free_port()
         (self.root / f"{name}.toml").write_text(RELAY.format(name=name, port=port))
         self.start(name, f"proofline-relay run --config {name}.toml")
+
+    def share_keys(self, *names):
+        """The first relay has made the tenant's keys."""
+        for name in names:
+            shutil.copytree(self.root / "old-relay/tenant-keys", self.root / name / "tenant-keys")
 
     def upgrade(self):
         """The relay and the backup stay on the old release for now."""
@@ -112,6 +119,7 @@ class Year(Site):
             self.start_nodes(name)
             self.await_health()
         self.releases = {"old-relay": OLD, "backup": OLD}
+        self.share_keys("go", "python", "rust")
         self.add_relay("relay")
         self.join("dave", "person dave --tenant '*'")
         self.run("dave", "cluster status")
@@ -178,7 +186,9 @@ class Year(Site):
     def contain_as_carol(self):
         assert self.expiry("carol") < self.now()
         self.share_policy({"carol"})
-        self.run("carol", f"contain agent other-{self.month} --reason incident")
+        # After a restore, it cannot tell whether the lost entries handed work on.
+        code = 4 if "node-5" in self.nodes else 0
+        assert "in force" in self.run("carol", f"contain agent other-{self.month} --reason incident", code)
         self.idle["carol"] = self.offset_s // DAY_S
 
     def replace_node(self):
@@ -320,7 +330,7 @@ class Year(Site):
         return process.stdout.readline().strip()
 
     def back_up(self):
-        self.run("cluster backup", "cluster backup backups --payloads --keys backup-keys")
+        self.run("backup", "cluster backup backups --payloads --keys backup-keys")
 
     def work(self, period):
         """Everybody who is not idle does their job."""

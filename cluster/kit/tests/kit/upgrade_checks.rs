@@ -2,7 +2,13 @@
 
 use std::{fs, process::Output};
 
-use proofline_kit::{Kit, REGISTRARS, expect, in_checkout, inputs::RULES, prelude::*, told};
+use proofline_kit::{
+    Kit, REGISTRARS, expect, in_checkout,
+    inputs::{RULES, contain},
+    prelude::*,
+    told,
+};
+use proofline_proto::v1::{ContainmentAction, TargetKind};
 use serde_json::Value;
 
 const UPGRADE: &str = "cluster upgrade --to 6 --yes";
@@ -87,19 +93,43 @@ fn checks_that_cannot_run_say_so() {
     expect(&signed, 0, "could not check the releases of the clients");
 }
 
-#[test]
-fn containment_that_pseudonyms_would_escape_is_named() {
-    let kit = Kit::with_apply_version(6);
-    for id in ["tok-7", "robot@acme.example"] {
-        let contain = format!("contain credential {id} --tenant acme --reason test");
-        let signed = format!("{contain} --signer {}", kit.signer("rita"));
-        expect(&kit.typed("admin", &signed), 0, "in force");
-    }
+#[tokio::test(flavor = "multi_thread")]
+async fn containment_that_pseudonyms_would_escape_is_named_until_it_is_repeated() {
+    const ROBOT: &str = "robot@acme.example";
 
-    let warnings = kit.upgrade();
-    assert!(
-        warnings.contains("containment 2 has an address"),
-        "{warnings}"
+    let kit = Kit::with_apply_version(6);
+    kit.collector("gateway").await;
+    for id in ["tok-7", ROBOT] {
+        let order = contain(
+            ContainmentAction::RevokeCredential,
+            TargetKind::Credential,
+            id,
+        );
+        kit.command(&["rita"], order).await.unwrap();
+    }
+    let named = || {
+        let line = format!(
+            "cluster upgrade --yes --sign-to {} {REGISTRARS}",
+            kit.path("raise")
+        );
+        let _ = fs::remove_file(kit.path("raise"));
+        let warnings = told(&kit.typed("admin", &line));
+        let lines = warnings
+            .lines()
+            .filter(|it| it.contains("contained by its address"));
+        Vec::from_iter(lines.map(|it| it.contains(ROBOT)))
+    };
+    assert_eq!(named(), [true]);
+
+    expect(
+        &kit.typed("admin", "access keys tenant --create --tenant acme"),
+        0,
+        "",
     );
-    assert!(!warnings.contains("containment 1 has"), "{warnings}");
+    assert_eq!(named(), [true]);
+    kit.sign(
+        "rita",
+        &["contain", "credential", ROBOT, "--reason", "again"],
+    );
+    assert!(named().is_empty());
 }

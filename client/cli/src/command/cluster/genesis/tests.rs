@@ -69,7 +69,7 @@ fn plan_yields_valid_genesis_and_policy() {
             genesis.grants.len(),
             genesis.apply_version
         ),
-        (3, 3, 1, 6)
+        (3, 3, 1, 7)
     );
     check_genesis(&genesis).unwrap();
     let policy = proofline_verifier::Policy::parse(policy.as_bytes()).unwrap();

@@ -131,13 +131,7 @@ async fn check_tenants(to: u32, connection: &Connection) -> Result<Vec<String>> 
                     .to_owned(),
             );
         }
-        lines.extend(
-            in_force
-                .value
-                .containments
-                .iter()
-                .filter_map(check_clear_target),
-        );
+        lines.extend(check_clear_targets(&in_force.value.containments, connection).await);
         warnings.extend(lines.iter().map(|line| format!("tenant {tenant}: {line}")));
     }
 
@@ -168,18 +162,28 @@ async fn check_tenants(to: u32, connection: &Connection) -> Result<Vec<String>> 
 }
 
 /// Collectors keep the spelling of a contained person, session or agent, and of nothing else.
-fn check_clear_target(containment: &Containment) -> Option<String> {
+async fn check_clear_targets(in_force: &[Containment], connection: &Connection) -> Vec<String> {
     use v1::TargetKind::{AgentInstance, Credential, Server};
 
-    let target = containment.targets.iter().find(|it| {
+    let contained = Vec::from_iter(in_force.iter().flat_map(|it| &it.targets));
+    let in_clear = contained.iter().filter(|it| {
         matches!(it.kind(), AgentInstance | Credential | Server) && has_address(&it.id)
-    })?;
-    Some(format!(
-        "containment {} has an address in clear, and new events have its pseudonym. Contain {} \
-         again, from a profile with the tenant's keys",
-        containment.containment_id,
-        describe::target(target)
-    ))
+    });
+
+    let mut lines = Vec::new();
+    for target in in_clear {
+        // Without the tenant's keys, the pseudonym is not known to be contained.
+        let spellings = names::targets(target, connection).await.unwrap_or_default();
+        let newest = spellings.first().filter(|it| it != target);
+        if !newest.is_some_and(|it| contained.contains(&it)) {
+            lines.push(format!(
+                "{} is contained by its address, and new events have its pseudonym. Contain it \
+                 again, from a profile with the tenant's keys",
+                describe::target(target)
+            ));
+        }
+    }
+    lines
 }
 
 fn check_backup(reported: Option<&v1::Redundancy>) -> Option<String> {
