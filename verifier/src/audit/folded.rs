@@ -145,10 +145,16 @@ impl Audit {
         self.recount_folded(&folded, &later);
 
         if self.has(Difference::EndedRequests) {
+            let mut runs = BTreeMap::new();
+            for call in folded.calls.whole() {
+                let run = call.run_despite_block().map(|end| end.index);
+                runs.extend(call.reports.iter().filter_map(|it| Some((it.index, run?))));
+            }
             for request in &mut self.approvals.requests {
-                let attempt = folded.calls.attempt_of(request.intent_index);
-                let run = attempt.and_then(|it| it.run_despite_block());
-                request.over_by_index = run.map_or(0, |end| end.index);
+                request.over_by_index = runs.get(&request.intent_index).copied().unwrap_or(0);
+                if request.verdict() == Verdict::Allow && request.used_by_index == 0 {
+                    request.used_by_index = request.over_by_index;
+                }
             }
         }
 

@@ -71,7 +71,7 @@ differences! {
     6 => {
         /// A pack lists who approved a call for which group.
         ApproversTable,
-        /// A request whose call ran without an answer no longer waits.
+        /// A request whose call ran while it was held no longer waits, and its approval is used.
         EndedRequests,
         /// A reach is a lower bound if the ledger may have rejected a report of its sessions.
         RejectionsInReach,

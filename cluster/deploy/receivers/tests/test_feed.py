@@ -52,9 +52,8 @@ def test_every_entry_validates_with_its_verdict(ledger, tmp_path):
     )
     ledger.json(f"approval deny {first + 2} --reason no {RITA}")
     ledger.json(f"contain release 1 --reason over {RITA} --signer sam=keys/sam.key.pem")
-    stranger = intent("a", "read")
-    stranger["attribution"]["agent"] = {"agent_id": "another"}
-    rejected = ledger.append(stranger, code=1)
+    ledger.json(f"session seal b --reason over {RITA}")
+    rejected = ledger.append(intent("b", "read"), code=1)
     of_lineage = valid(ledger.run("proofline lineage --session a --format ocsf").stdout)
     end = int(ledger.json(f"log tail --once --out {tmp_path} --format ocsf")["next_index"])
 
@@ -75,7 +74,7 @@ def test_every_entry_validates_with_its_verdict(ledger, tmp_path):
     assert {"transfer", "sudo", "steal"} <= {it["finding_info"]["title"] for it in lines if it["class_uid"] == 2004}
     [answer] = [it for it in entries if it.get("api", {}).get("operation") == "resolve approval"]
     assert (answer["action"], answer["actor"]["user"]["uid"], answer["unmapped"]["intent_index"]) == ("Denied", "rita", str(first + 2))
-    assert (entries[rejected]["status_id"], entries[rejected]["status_code"]) == (2, "SESSION_MISMATCH")
+    assert (entries[rejected]["status_id"], entries[rejected]["status_code"]) == (2, "SESSION_SEALED")
     assert "other format" in ledger.run(f"proofline log tail --once --out {tmp_path} --format json", code=2).stderr
 
 

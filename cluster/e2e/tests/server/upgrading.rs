@@ -27,7 +27,7 @@ async fn upgrade_needs_two_registrars_and_all_members() {
     expect(
         &world.run("admin", &["cluster", "status"]),
         0,
-        "apply version   1; every answering node supports 6",
+        "apply version   1; every answering node supports 7",
     );
     let alone = world.command(&["alice"], raise(2)).await.unwrap_err();
     assert_eq!(reason(&alone), "SECOND_OPERATOR_NEEDED");

@@ -255,6 +255,10 @@ pub fn refused_in(
 
 impl ApprovalRow {
     pub(crate) fn summary(self) -> v1::Approval {
+        // A call that ran without an answer has used no approval yet.
+        let used_by = self
+            .used_by
+            .filter(|_| self.verdict() == v1::Verdict::Allow);
         v1::Approval {
             verdict: self.verdict,
             tenant_id: self.tenant_id,
@@ -267,7 +271,7 @@ impl ApprovalRow {
             asked_unix_ns: self.asked_unix_ns,
             expires_unix_ns: self.expires_unix_ns,
             resolved_index: self.resolved_index,
-            used_by_index: self.used_by.unwrap_or(0),
+            used_by_index: used_by.unwrap_or(0),
             withdrawn_index: self.withdrawn_by.unwrap_or(0),
             intent: None,
             payloads: Vec::new(),

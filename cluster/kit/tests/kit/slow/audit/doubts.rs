@@ -64,7 +64,7 @@ async fn pack_counts_the_calls_with_an_unknown_outcome() {
         }
     }
 
-    scene.pack();
+    expect(&scene.run("audit --from 0 --calls --out ./pack.zip"), 0, "");
     let report = verified(&scene);
     assert!(
         report.contains("2 calls ended with the outcome"),
@@ -94,7 +94,9 @@ async fn rejected_report_leaves_only_the_reach_of_its_session_open() {
         scene.sign("rita", &format!("contain suspend {session} --reason test"));
     }
     scene.sign("rita", "session seal sealed --reason test");
-    scene.fill("sealed", 1).await;
+    let late = scene.intent("sealed", "list", "db://a");
+    let receipt = scene.stage.try_append(&late).await;
+    assert_ne!(receipt.events[0].rejection, 0);
 
     let reaches = scene.pack().table("containments", "reach");
     assert_eq!(reaches, ["at least", "complete"]);

@@ -197,20 +197,17 @@ impl Stage {
 
     /// Returns the event's entry and its verdict.
     pub(super) async fn append(&mut self, event: &v1::Event) -> (u64, v1::Verdict) {
+        let receipt = self.try_append(event).await;
+        assert_eq!(receipt.events[0].rejection, 0, "{receipt:?}");
+        (receipt.first_index, receipt.events[0].verdict())
+    }
+
+    pub(super) async fn try_append(&mut self, event: &v1::Event) -> v1::AppendResponse {
         let events = vec![SourceEvent {
             event: event.encode_to_vec().into(),
             source: None,
         }];
-        let receipt = self
-            .collectors
-            .get_mut(&event.tenant_id)
-            .unwrap()
-            .append(events)
-            .await
-            .unwrap()
-            .receipts
-            .remove(0);
-        assert_eq!(receipt.events[0].rejection, 0, "{receipt:?}");
-        (receipt.first_index, receipt.events[0].verdict())
+        let collector = self.collectors.get_mut(&event.tenant_id).unwrap();
+        collector.append(events).await.unwrap().receipts.remove(0)
     }
 }

@@ -418,6 +418,13 @@ impl Play {
             return;
         };
         self.outcome(&session, &[event_id], Some(call)).await;
+
+        // A run ends the request of a held call.
+        self.requests.retain(|(open, _)| open.id != session.id);
+        let mut requests = self.truth(session.tenant).requests.iter_mut();
+        if let Some(request) = requests.find(|it| it.session == session.id) {
+            request.ran_ns.get_or_insert(now_unix_ns());
+        }
     }
 
     async fn declare(&mut self, tenant: &'static str) {
@@ -452,6 +459,7 @@ impl Play {
         requests.push(Request {
             entry,
             asked_ns: now_unix_ns(),
+            session: session.id.clone(),
             ..Request::default()
         });
         let position = requests.len() - 1;

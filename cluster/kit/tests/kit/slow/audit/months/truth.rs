@@ -69,6 +69,9 @@ pub(super) struct Request {
     pub(super) answered: Option<(u64, bool)>,
     pub(super) withdrawn_ns: Option<u64>,
     pub(super) used_ns: Option<u64>,
+    pub(super) session: String,
+    /// When its call first ran although it was held.
+    pub(super) ran_ns: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -163,10 +166,25 @@ impl Request {
         match self.answered.filter(|(at_ns, _)| *at_ns < now_ns) {
             _ if is_past(self.withdrawn_ns) => Fate::Withdrawn,
             _ if is_past(self.used_ns) => Fate::Used,
+            Some((_, true)) if is_past(self.ran_ns) => Fate::Used,
             Some((_, true)) => Fate::Unused,
             Some((_, false)) => Fate::Refused,
             None if now_ns - self.asked_ns > DAY_NS => Fate::Expired,
             None => Fate::Waiting,
+        }
+    }
+
+    /// A pack knows only of the runs in its month.
+    fn fate_in(&self, month: &Month) -> Fate {
+        let ran_ns = self.ran_ns.filter(|at_ns| month.has(*at_ns));
+        match (Self {
+            ran_ns,
+            ..self.clone()
+        })
+        .fate(month.end_ns)
+        {
+            Fate::Waiting if ran_ns.is_some() => Fate::Expired,
+            fate => fate,
         }
     }
 
@@ -262,7 +280,7 @@ impl Truth {
     /// Returns the name, some columns and the rows of tables.
     pub(super) fn tables(&self, month: &Month) -> [(&'static str, &'static str, Vec<String>); 6] {
         let state = |request: &Request| {
-            let state = match request.fate(month.end_ns) {
+            let state = match request.fate_in(month) {
                 Fate::Unused => "not used".to_owned(),
                 fate => format!("{fate:?}").to_lowercase(),
             };
