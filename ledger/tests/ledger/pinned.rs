@@ -155,3 +155,10 @@ fn version_6_root_and_digest_are_unchanged() {
     let digest = "4e11dd0ebc2461ed8ddc4db275174521e4bf8170156f5d1395a09e5c1bd25c23";
     assert_eq!(story(6), (527, root.to_owned(), digest.to_owned()));
 }
+
+#[test]
+fn version_7_root_and_digest_are_unchanged() {
+    let root = "09f434f4d3420d37006056afdaad1be6caaec74f153d4bf55e16aab8bda0a024";
+    let digest = "411966f6e9e0ea1c77e26f674f7b09288663fb3ed52d8147549556530b6ccf6a";
+    assert_eq!(story(7), (521, root.to_owned(), digest.to_owned()));
+}

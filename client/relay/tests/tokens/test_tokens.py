@@ -46,7 +46,9 @@ class Site:
             (ledger.root / name).write_text(token)
 
         (ledger.root / "shop.toml").write_text(guide_block("sh", "cat > shop.toml").split("END")[1].removeprefix("'") + MORE_TOOLS)
-        ledger.admin("rules", "activate", "proofline", "--tools", ledger.root / "shop.toml", "--yes", "--reason", "a test", signers="alice bob")
+        ledger.admin(
+            "rules", "activate", "proofline", "--tools", ledger.root / "shop.toml", "--yes", "--reason", "a test", signers="alice bob"
+        )
 
         self.key = ledger.admin("access", "token-key", "generate", ledger.root / "token-key.pem")
         tables = f"""

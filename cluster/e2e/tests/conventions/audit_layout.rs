@@ -27,6 +27,9 @@ const LAYOUT_3: &str = include_str!("audit_layout_3.txt");
 /// The same for layout 5.
 const LAYOUT_5: &str = include_str!("audit_layout_5.txt");
 
+/// The same for layout 6.
+const LAYOUT_6: &str = include_str!("audit_layout_6.txt");
+
 /// The modules of the verifier that layout 1 may use. They give data and dates, which the format
 /// specification fixes.
 const MODULES_WITHOUT_WORDING: [&str; 2] = ["model", "rfc3339"];
@@ -130,6 +133,19 @@ fn no_text_of_layout_5_has_changed() {
     let mut files = files_below(&root().join("verifier/src/audit"));
     files.retain(|name, _| ["layout5.rs", "settings.rs"].contains(&name.as_str()));
     assert_frozen(&files, LAYOUT_5);
+}
+
+#[test]
+fn no_text_of_layout_6_has_changed() {
+    let mut files = files_below(&root().join("verifier/src"));
+    let frozen = [
+        "audit/builder.rs",
+        "audit/layout6.rs",
+        "model/call_record.rs",
+        "model/state.rs",
+    ];
+    files.retain(|name, _| frozen.contains(&name.as_str()));
+    assert_frozen(&files, LAYOUT_6);
 }
 
 #[test]
