@@ -214,8 +214,12 @@ impl Names<'_> {
         let Some(response) = (self.responses)(&request) else {
             return Err(NameError::Unanswered(Box::new(request)));
         };
-        let bindings = &mut self.filter.cache().bindings;
-        bindings.insert(request, response.clone());
+
+        // Outside a session, nothing would renew what the ledger has said of a person.
+        if request.person.is_none() || !request.session_id.is_empty() {
+            let bindings = &mut self.filter.cache().bindings;
+            bindings.insert(request, response.clone());
+        }
         Ok(response)
     }
 }

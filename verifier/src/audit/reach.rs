@@ -146,11 +146,13 @@ impl Audit {
     }
 
     /// Returns whether the ledger has later rejected an event of an entry's session, or of an unknown one.
+    /// A file without the gaps cannot rule that out.
     fn may_lack_report(&self, entry: &LogEntry) -> bool {
-        self.gaps.iter().any(|gap| {
-            (gap.sessions.contains(call::session_id(entry)) || gap.sessions.contains(""))
-                && gap.from_unix_ns.max(gap.to_unix_ns) >= entry.committed_unix_ns
-        })
+        !self.topics.contains(&Topic::Gaps)
+            || self.gaps.iter().any(|gap| {
+                (gap.sessions.contains(call::session_id(entry)) || gap.sessions.contains(""))
+                    && gap.from_unix_ns.max(gap.to_unix_ns) >= entry.committed_unix_ns
+            })
     }
 
     /// Returns a query for each incident and each containment that the tables show.

@@ -368,6 +368,8 @@ fn new_session_sees_the_containment_of_a_clear_address_begin_and_end() {
         ("during", true, true),
         ("after", false, false),
         ("during", false, true),
+        ("", true, true),
+        ("", false, false),
     ] {
         let mut event = event(Body::RunStarted(Default::default()));
         event.session.get_or_insert_default().session_id = session.to_owned();

@@ -25,9 +25,15 @@ pub async fn lacking_keys(tenant: &str, connection: &Connection) -> Result<Optio
         }
     };
 
-    // Before the ledger lists keys, only a finding shows that there is a second one.
+    // Before the ledger lists keys, only a finding shows that there is a second one. A caller who
+    // may not count findings learns nothing.
     let mut lacking = proofline_client::lacking_keys(&list, &own);
-    if list.used_before_list && own.len() < 2 && had_several_sets(tenant, connection).await {
+    if list.used_before_list
+        && own.len() < 2
+        && had_several_sets(tenant, connection)
+            .await
+            .is_ok_and(|it| it)
+    {
         lacking.push("of one of its relays".to_owned());
     }
 
@@ -49,14 +55,13 @@ pub(super) async fn check(tenant: &str, connection: &Connection) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether the log shows that two relays of a tenant had different keys. A caller who may
-/// not count findings learns nothing.
-pub async fn had_several_sets(tenant: &str, connection: &Connection) -> bool {
+/// Returns whether the log shows that two relays of a tenant had different keys.
+pub async fn had_several_sets(tenant: &str, connection: &Connection) -> Result<bool> {
     let finding = v1::Key {
         dimension: v1::Dimension::Rule.into(),
         tenant_id: tenant.to_owned(),
         value: OTHER_TENANT_KEYS.to_owned(),
     };
-    let counts = connection.count_keys(&[finding], 0).await;
-    counts.is_ok_and(|counts| counts.iter().any(|count| count.entries > 0))
+    let counts = connection.count_keys(&[finding], 0).await?;
+    Ok(counts.iter().any(|count| count.entries > 0))
 }

@@ -185,3 +185,20 @@ async fn status_is_not_erased_once_later_entries_have_payloads() {
         expect(&status, DEGRADED.into(), "later entries have payloads");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_of_a_session_sees_the_later_payloads_of_its_sub_agents() {
+    let mut it = Deferred::start(Kit::start()).await;
+    it.release("");
+    erase(&it.kit, "--session s");
+    carried_out(&it.kit, "--session s").await;
+
+    for (session, parent, exit_code) in [("other", "", 0), ("child", "s", DEGRADED)] {
+        let mut draft = call(session, "search", "a new question");
+        parent.clone_into(&mut draft.0.session.as_mut().unwrap().parent_session_id);
+        append_drafts(&it.kit, &mut it.gateway, vec![draft], &[0]).await;
+
+        let status = for_tenant(&it.kit, "auditor", "payload status --session s");
+        expect(&status, exit_code.into(), "erased at index");
+    }
+}

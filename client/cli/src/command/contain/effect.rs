@@ -115,10 +115,10 @@ async fn lacking_keys(effect: &ContainmentEffect, connection: &Connection) -> Op
         .containment
         .subject()
         .filter(|it| it.kind() == v1::TargetKind::Person)?;
-    if !names::had_several_sets(&person.tenant_id, connection).await {
-        return None;
-    }
-    let lacking = names::lacking_keys(&person.tenant_id, connection).await;
+    let lacking = match names::had_several_sets(&person.tenant_id, connection).await {
+        Ok(true) => names::lacking_keys(&person.tenant_id, connection).await,
+        other => other.map(|_| None),
+    };
     lacking.unwrap_or_else(|error| Some(could_not_check("the keys of the tenant", &error)))
 }
 

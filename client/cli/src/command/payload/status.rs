@@ -1,12 +1,14 @@
 //! `proofline payload status`
 
-use anyhow::{Result, bail};
-use proofline_proto::v1;
-use proofline_verifier::escape;
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, ensure};
+use proofline_proto::v1::{self, event::Body};
+use proofline_verifier::{DEPTH_MAX, LogEntry, escape};
 use proofline_views::{
     self as views, Connection, describe,
     error::could_not_check,
-    lineage::{self, Completeness, Window, WindowBound},
+    lineage::{self, Completeness, Window},
     names,
     retention::{RelayDeadline, WaitingErasures},
 };
@@ -185,7 +187,8 @@ async fn status_of(mut target: TargetArguments, connection: &Connection) -> Resu
     Ok(with_quotes(output, quotes.as_deref()))
 }
 
-/// Returns whether a session has payloads in entries after its erasure. The log records the query.
+/// Returns whether a session or its sub-agents have payloads in entries after its erasure. The log
+/// records the query.
 async fn has_later_payloads(
     request: &v1::GetErasureRequest,
     erased_by: u64,
@@ -196,28 +199,56 @@ async fn has_later_payloads(
         v1::Dimension::Session,
         &request.session_id,
     );
-    let window = Window {
-        from: Some(WindowBound::Index(erased_by)),
-        to: None,
-        purpose: "checking an erasure".to_owned(),
+    let question = v1::LineageQuestion {
+        kinds: vec![v1::Dimension::Session.into()],
+        ..Window::default().query(vec![key], v1::LineageDirection::Down, DEPTH_MAX)
     };
 
-    let mut has_payloads = false;
-    let results = lineage::each_entry(&[key], &window, connection, |entry| {
-        has_payloads |= entry
+    // The walk also follows hand-offs, which an erasure does not.
+    let mut children = BTreeMap::<String, BTreeSet<String>>::new();
+    let mut with_payloads = BTreeSet::new();
+    let mut add = |entry: &LogEntry| {
+        let Some((event, session)) = entry
             .event
             .as_ref()
-            .is_some_and(|it| !it.payloads.is_empty());
+            .and_then(|it| Some((it, it.session.as_ref()?)))
+        else {
+            return;
+        };
+        let id = session.session_id.clone();
+        if let Some(Body::SubAgentSpawned(spawn)) = &event.body {
+            children
+                .entry(id.clone())
+                .or_default()
+                .insert(spawn.child_session_id.clone());
+        }
+        children
+            .entry(session.parent_session_id.clone())
+            .or_default()
+            .insert(id.clone());
+        if entry.index.0 > erased_by && !event.payloads.is_empty() {
+            with_payloads.insert(id);
+        }
+    };
+    let purpose = "checking an erasure".to_owned();
+    let result = lineage::trace(lineage::walk_of(question), purpose, connection, |page| {
+        page.verified.entries().for_each(&mut add);
+        Ok(())
     })
     .await?;
 
-    match results
-        .iter()
-        .find(|it| it.completeness() != Completeness::Complete)
-    {
-        Some(result) if !has_payloads => bail!(result.detail()),
-        _ => Ok(has_payloads),
+    let mut pending = vec![request.session_id.clone()];
+    while let Some(session) = pending.pop() {
+        if with_payloads.contains(&session) {
+            return Ok(true);
+        }
+        pending.extend(children.remove(&session).into_iter().flatten());
     }
+    ensure!(
+        result.completeness() == Completeness::Complete,
+        result.detail()
+    );
+    Ok(false)
 }
 
 /// Returns the spelling of a person whose erasure is furthest behind, among those that entries have

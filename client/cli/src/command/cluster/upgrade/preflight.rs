@@ -124,7 +124,7 @@ async fn check_tenants(to: u32, connection: &Connection) -> Result<Vec<String>> 
         }
 
         let mut lines = WaitingErasures::read(&tenant, connection).await.lines();
-        if names::had_several_sets(&tenant, connection).await {
+        if names::had_several_sets(&tenant, connection).await? {
             lines.push(
                 "its relays have had different keys. Merge them with `proofline access keys tenant \
                  --add FILE`, and repeat the erasures and containments of persons"

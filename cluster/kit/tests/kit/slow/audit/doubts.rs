@@ -1,6 +1,6 @@
 //! What may have had an effect is never shown as stopped, waiting or complete.
 
-use proofline_kit::{Console, Kit, expect, told};
+use proofline_kit::{AuditFile, Console, Kit, expect, told};
 use proofline_proto::v1::{self, OutcomeStatus, event::Body};
 
 use super::judgements::Scene;
@@ -100,6 +100,12 @@ async fn rejected_report_leaves_only_the_reach_of_its_session_open() {
 
     let reaches = scene.pack().table("containments", "reach");
     assert_eq!(reaches, ["at least", "complete"]);
+
+    // This control's file has no gaps.
+    let export = "evidence export --control CSF-RS.MI-01 --from 0 --out ./control.zip";
+    expect(&scene.run(export), 0, "");
+    let control = AuditFile::read(&scene.stage.path("control.zip"));
+    assert_eq!(control.table("containments", "reach"), ["at least"; 2]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
