@@ -13,7 +13,6 @@ export PATH="$programs:$PATH" PROOFLINE_PROFILE="$root/clients/admin.toml" PROOF
 proofline-cluster up --dir "$root" --nodes 1
 cd "$root"
 
-# These are the command names of 0.1.0, which every later release accepts.
 proofline access keys generate gateway.key.pem
 proofline access collector register gateway --key gateway.key.pem --agent '*' --vantage self-reported \
   --spiffe-id spiffe://proofline.local/admin --signer alice=keys/alice.key.pem

@@ -8,7 +8,9 @@ use proofline_kit::{Kit, Relay, in_checkout, model_names, payloads, prelude::*};
 use proofline_ledger::limits::APPLY_VERSION;
 use serde_json::json;
 
-const RELEASES: [&str; 6] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
+const RELEASES: [&str; 7] = [
+    "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0",
+];
 const YEAR: Duration = Duration::from_hours(365 * 24);
 
 fn open(release: &str) -> Kit {
@@ -116,7 +118,9 @@ fn first_journal_continues_in_a_later_log() {
 async fn stored_content_stays_erasable() {
     for release in RELEASES {
         let kit = open(release);
-        raise_apply_version(&kit);
+        if release != format!("0.{APPLY_VERSION}.0") {
+            raise_apply_version(&kit);
+        }
         payloads::holds(&kit, 0, 1).await;
 
         let erase = "payload erase --session open --ground secret --tenant acme";
