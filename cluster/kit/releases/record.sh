@@ -41,6 +41,7 @@ if [ -d relay ]; then
   curl --silent --fail --noproxy '*' --header "Authorization: Bearer $(cat relay/token)" "http://$(cat relay/address)/v1/events" \
     --data '{"events": [{"session": "relayed", "model_call": {"request_model": "queued"}}]}'
   kept+=(relay/data clients/relay.signing-key.pem)
+  [ ! -d clients/tenant-keys ] || kept+=(clients/tenant-keys)
 fi
 
 proofline-cluster down --dir "$root"
