@@ -26,9 +26,7 @@ async fn dropped_revocation_cannot_be_proven() {
         .await;
     // Without the liar the same commands are taken and proven.
     world.cluster.kill(EVIL).unwrap();
-    world
-        .suspend(HONEST, "run-3")
-        .expect(0, "proven in the tree");
+    world.suspend_with_proof(HONEST, "run-3");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,7 +51,7 @@ async fn followers_contradict_unapplied_revocation() {
     let mut world = EvilCluster::found("evil-unapplied-revoke").await;
     world.lead().await;
     world.append(EVIL, "run-1", &["look"]).expect(0, "ALLOW");
-    world.suspend(EVIL, "run-1").expect(0, "proven in the tree");
+    world.suspend_with_proof(EVIL, "run-1");
     // Only one node's claim: no other node cosigns it.
     world.append(EVIL, "run-1", &["pay"]).expect(0, "ALLOW");
     world
@@ -93,8 +91,7 @@ async fn followers_refuse_altered_or_reordered_input() {
                 .await;
         }
         // Every later entry has another root there, which no other node cosigns.
-        let command = world.suspend(EVIL, "run-2");
-        assert_eq!(command.code, 4, "{command:?}");
+        world.suspend(EVIL, "run-2").expect(4, "NOT PROVEN");
         // The followers' trees are shorter, so they may never reach a size that they are asked to
         // cosign.
         world

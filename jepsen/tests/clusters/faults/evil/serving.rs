@@ -8,9 +8,7 @@ async fn story(behaviour: &str) -> EvilCluster {
     world
         .append(HONEST, "run-1", &["look", "read", "pay"])
         .expect(0, "");
-    world
-        .suspend(HONEST, "run-1")
-        .expect(0, "proven in the tree");
+    world.suspend_with_proof(HONEST, "run-1");
     world.settled().await;
     world
 }
@@ -134,9 +132,7 @@ async fn remembered_checkpoint_detects_a_rollback() {
     // What it shows from now on.
     ask(&world, EVIL, "checkpoint").expect(0, "");
     world.append(HONEST, "run-2", &["look"]).expect(0, "");
-    world
-        .suspend(HONEST, "run-2")
-        .expect(0, "proven in the tree");
+    world.suspend_with_proof(HONEST, "run-2");
     world.append(HONEST, "run-2", &["read"]).expect(0, "");
     ask(&world, HONEST, "checkpoint").expect(0, "");
     ask(&world, EVIL, "checkpoint").expect(4, "the ledger shows");

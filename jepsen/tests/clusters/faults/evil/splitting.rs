@@ -204,17 +204,13 @@ async fn honest_nodes_report_no_divergence() {
     let mut world = EvilCluster::found("none").await;
     world.lead().await;
     for run in 0..5 {
-        world
-            .suspend(run % 3, &format!("run-{run}"))
-            .expect(0, "proven in the tree");
+        world.suspend_with_proof(run % 3, &format!("run-{run}"));
     }
     world.cluster.kill(HONEST).unwrap();
-    world.suspend(2, "run-6").expect(0, "proven in the tree");
+    world.suspend_with_proof(2, "run-6");
     world.cluster.start(HONEST).unwrap();
     world.cluster.ready(HONEST).await.unwrap();
-    world
-        .suspend(HONEST, "run-7")
-        .expect(0, "proven in the tree");
+    world.suspend_with_proof(HONEST, "run-7");
     world.ask_all(&["cluster", "status"]).expect(0, "ok");
     world.accuses_nobody();
 }

@@ -344,6 +344,15 @@ impl EvilCluster {
         )
     }
 
+    /// Until the first state commitment, which comes late here, the command cannot search for the work
+    /// that the session handed on.
+    #[track_caller]
+    pub(crate) fn suspend_with_proof(&self, node_index: usize, session: &str) {
+        let output = self.suspend(node_index, session);
+        let could_not_search = output.out.contains("NOTHING_COMMITTED");
+        output.expect(if could_not_search { 4 } else { 0 }, "proven in the tree");
+    }
+
     /// What a node wrote into its log file.
     pub(crate) fn log(&self, node_index: usize) -> String {
         fs::read_to_string(self.cluster.log(self.node(node_index))).unwrap()
