@@ -289,6 +289,8 @@ impl Authority {
             ],
         };
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        // RFC 5280 requires it, and Python's default TLS context refuses a server without it.
+        params.use_authority_key_identifier_extension = true;
 
         // A random serial number distinguishes a renewed certificate for the same key.
         let mut serial = [0; SERIAL_BYTES];
@@ -336,4 +338,39 @@ pub fn write_private(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
         proofline_util::durable::IfExists::Replaced,
     )
     .with_context(|| format!("cannot write {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use x509_parser::{extensions::ParsedExtension, pem::parse_x509_pem};
+
+    use super::*;
+
+    /// Returns the identifiers of a certificate's own key and of its authority's.
+    fn key_ids(pem: &str) -> [Option<Vec<u8>>; 2] {
+        let (_, pem) = parse_x509_pem(pem.as_bytes()).unwrap();
+        let mut ids = [None, None];
+        for extension in pem.parse_x509().unwrap().extensions() {
+            match extension.parsed_extension() {
+                ParsedExtension::SubjectKeyIdentifier(id) => ids[0] = Some(id.0.to_vec()),
+                ParsedExtension::AuthorityKeyIdentifier(it) => {
+                    ids[1] = it.key_identifier.as_ref().map(|id| id.0.to_vec());
+                }
+                _ => (),
+            }
+        }
+        ids
+    }
+
+    #[test]
+    fn certificate_names_the_key_of_its_root() {
+        let new = Authority::new("root").unwrap();
+        let loaded = Authority::from_pem(new.pem().to_owned(), new.key_pem().to_owned()).unwrap();
+        for root in [new, loaded] {
+            let issued = root.issue("spiffe://test/node", Validity::days(1)).unwrap();
+            let [own, _] = key_ids(root.pem());
+            let [_, named] = key_ids(&issued.certificate);
+            assert_eq!(named.unwrap(), own.unwrap());
+        }
+    }
 }
