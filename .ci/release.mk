@@ -6,7 +6,7 @@ PACKAGES = $(CARGO_TARGET_DIR)/package
 DIST = $(CARGO_TARGET_DIR)/dist
 SYMBOLS = cluster/deploy/package/symbols.sh
 
-laptops: #- pack proofline-guard and proofline-verify for Linux, macOS and Windows; needs micromamba
+laptops: #- pack proofline-guard and proofline-verify for Linux, macOS and Windows
 	@.ci/setup.sh laptops
 	cargo build --release --locked --package proofline-connect --package proofline-verifier --bins
 	client/connect/cross/build.sh $(CARGO_TARGET_DIR)/cross --release

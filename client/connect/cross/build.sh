@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# Cross-compiles proofline-guard and proofline-verify for Windows and macOS. It needs MinGW and micromamba, and leaves the installed
-# Rust alone.
+# Cross-compiles proofline-guard and proofline-verify for Windows and macOS. It needs MinGW and rustup.
 #
 #   build.sh OUT [--release]
 #
@@ -11,17 +10,13 @@ here="$(dirname "$(realpath "$0")")"
 tools="${PROOFLINE_CACHE:-$HOME/.cache/proofline}/cross"
 cd "$here/../../.."
 
-if [ ! -x "$tools/rust/bin/cargo" ]; then
-  echo "installing a Rust with its sources, and with the standard library for macOS"
-  micromamba create --quiet --yes --prefix "$tools/rust" --channel conda-forge --no-deps \
-    {rust,rust-src,rust-std-x86_64-unknown-linux-gnu,rust-std-aarch64-apple-darwin}=1.96.0
-fi
+rustup target add x86_64-pc-windows-gnu aarch64-apple-darwin
 if [ ! -x "$tools/venv/bin/cargo-zigbuild" ]; then
   echo "installing Zig, which links for macOS"
   python3 -m venv --clear "$tools/venv"
   "$tools/venv/bin/pip" install --quiet ziglang==0.17.1 cargo-zigbuild==0.24.1
 fi
-export PATH="$tools/rust/bin:$tools/venv/bin:$PATH" CARGO_TARGET_DIR="$out/target"
+export PATH="$tools/venv/bin:$PATH" CARGO_TARGET_DIR="$out/target"
 
 programs=(--locked --package proofline-connect --package proofline-verifier --bins)
 if [ "${2:-}" = --release ]; then
@@ -32,8 +27,7 @@ else
   profile=debug
 fi
 
-# That Rust has no standard library for MinGW, so it is compiled here.
-RUSTC_BOOTSTRAP=1 cargo build -Zbuild-std --target x86_64-pc-windows-gnu "${programs[@]}"
+cargo build --target x86_64-pc-windows-gnu "${programs[@]}"
 install -D -t "$out/windows" "$CARGO_TARGET_DIR/x86_64-pc-windows-gnu/$profile"/proofline-{guard,verify}.exe
 
 # Apple's SDK may not be copied. The stubs name the functions that the programs take from its frameworks.
