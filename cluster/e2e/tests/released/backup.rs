@@ -197,8 +197,13 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
     damaged
         .iter()
         .for_each(|file| flip_a_bit(&stored.release.path("backup").join(file)));
+    let todays_line = if has_payloads {
+        back_up.to_owned()
+    } else {
+        format!("{back_up} --without-payloads")
+    };
     let mut repaired: Vec<String> =
-        serde_json::from_value(stored.answer(back_up)["repaired"].take()).unwrap();
+        serde_json::from_value(stored.answer(&todays_line)["repaired"].take()).unwrap();
     repaired.sort_by_key(|file| damaged.iter().position(|it| it == file));
     assert_eq!(
         repaired.first().map(String::as_str),
@@ -211,7 +216,7 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
         .json()
         .remove(0);
     stored.answer("cluster backup backup --check");
-    let by_new = stored.answer(back_up);
+    let by_new = stored.answer(&todays_line);
     assert_eq!(by_new["repaired"], json!([]));
     assert!(
         by_old

@@ -29,7 +29,11 @@ const COMMANDS: [&str; 9] = [
 
 /// Runs the released command line, which must succeed, and today's.
 #[track_caller]
-fn assert_same_answer(what: &str, arguments: impl Fn(&mut Command) -> &mut Command) {
+fn assert_same_answer(
+    what: &str,
+    changed: &[&str],
+    arguments: impl Fn(&mut Command) -> &mut Command,
+) {
     let old = succeed(arguments(&mut Command::new(released("proofline"))));
     let new = say(arguments(&mut Command::new(today("proofline"))));
 
@@ -37,7 +41,12 @@ fn assert_same_answer(what: &str, arguments: impl Fn(&mut Command) -> &mut Comma
     let [old, new] = [old, new].map(without_digests);
 
     // From apply version 7, a rule that fails to evaluate stops the call.
-    assert_says_as_much_except(&old, &new, &["action_digest", "on_error"], what);
+    assert_says_as_much_except(
+        &old,
+        &new,
+        &[&["action_digest", "on_error"], changed].concat(),
+        what,
+    );
 }
 
 /// Removes the digest from each resource such as `command:git push #0b2ef6bb9e528efe`.
@@ -63,7 +72,7 @@ fn rule_packs_judge_as_before(version: Version) {
         ("coding-agents.cedar", "scenarios-coding-agents"),
     ] {
         let rules = version.file(pack);
-        assert_same_answer(pack, |command| {
+        assert_same_answer(pack, &[], |command| {
             command
                 .args(["rules", "check", "--output", "json"])
                 .arg(&rules)
@@ -71,7 +80,12 @@ fn rule_packs_judge_as_before(version: Version) {
         // Today's scenarios are only the input here: the old program says what is right, even if a
         // scenario expects something else.
         let scenarios = fs::read_dir(in_checkout("client/rules").join(scenarios)).unwrap();
-        let scenarios: Vec<PathBuf> = scenarios.map(|file| file.unwrap().path()).collect();
+        let mut scenarios: Vec<PathBuf> = scenarios.map(|file| file.unwrap().path()).collect();
+
+        // That pack has no rule for an unreadable payment, which its limit on amounts now stops.
+        if version == Version::V0_2 {
+            scenarios.retain(|it| !it.ends_with("ASI02-unreadable.json"));
+        }
         let play = |program: PathBuf| {
             say(Command::new(program)
                 .args(["rules", "test", "--output", "json"])
@@ -150,9 +164,9 @@ fn trace_for(text: &str) -> Value {
     json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": (1..).zip(calls).map(span).collect::<Vec<_>>() }] }] })
 }
 
-fn assert_same_events(traces: &Path, maps: &[PathBuf]) {
+fn assert_same_events(traces: &Path, maps: &[PathBuf], changed: &[&str]) {
     let flags = "event import otlp --dry-run --tenant acme --issuer https://idp.example --subjects as-given";
-    assert_same_answer(&format!("{maps:?}"), |command| {
+    assert_same_answer(&format!("{maps:?}"), changed, |command| {
         command
             .args(flags.split(' '))
             .arg(traces)
@@ -162,7 +176,17 @@ fn assert_same_events(traces: &Path, maps: &[PathBuf]) {
 
 for_each_release!(released_tool_maps_give_the_same_events, since 0.2, exhaustive);
 fn released_tool_maps_give_the_same_events(version: Version) {
-    assert_same_events(&version.file("traces.jsonl.gz"), &[version.import_tools()]);
+    // The `records` path of 0.2.0's map meets a result that is no list, which counted as one record.
+    let changed: &[&str] = if version == Version::V0_2 {
+        &["records"]
+    } else {
+        &[]
+    };
+    assert_same_events(
+        &version.file("traces.jsonl.gz"),
+        &[version.import_tools()],
+        changed,
+    );
 
     let common: &[&str] = if version >= Version::V0_3 {
         &["protocol", "programs", "conditions"]
@@ -191,6 +215,6 @@ fn released_tool_maps_give_the_same_events(version: Version) {
             trace_for(&fs::read_to_string(map).unwrap()).to_string(),
         )
         .unwrap();
-        assert_same_events(traces.path(), &maps);
+        assert_same_events(traces.path(), &maps, &[]);
     }
 }
