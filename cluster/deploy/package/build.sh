@@ -77,7 +77,9 @@ CHANGELOG
 
 mkdir -p "$work/debian" "$root/DEBIAN"
 : >"$work/debian/control" # dpkg-shlibdeps wants to be called where a source package lies
-needs="$(cd "$work" && dpkg-shlibdeps -O "$root"/usr/bin/* 2>/dev/null | sed -n 's/^shlibs:Depends=//p'), ca-certificates, init-system-helpers (>= 1.61), passwd"
+# Another compiler's C++ library may come first on this machine, and belongs to no package.
+libraries="/usr/lib/$(dpkg-architecture --query DEB_HOST_MULTIARCH)"
+needs="$(cd "$work" && dpkg-shlibdeps -O --warnings=1 -l"$libraries" -l"${libraries#/usr}" "$root"/usr/bin/* | sed -n 's/^shlibs:Depends=//p'), ca-certificates, init-system-helpers (>= 1.61), passwd"
 cat >"$root/DEBIAN/control" <<CONTROL
 Package: proofline
 Version: $debian_version

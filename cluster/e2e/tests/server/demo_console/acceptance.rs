@@ -19,11 +19,10 @@ const LINKS: [(&str, &str); 7] = [
     ("/lineage?rule=", "rule"),
 ];
 
-/// The positions of the command line's columns.
-const COLUMNS: [(usize, &str); 7] = [
+/// The positions of the command line's columns that have a filter.
+const COLUMNS: [(usize, &str); 6] = [
     (2, "person"),
     (3, "agent"),
-    (4, "verdict"),
     (5, "rule"),
     (6, "outcome"),
     (7, "outline"),
@@ -43,11 +42,19 @@ async fn every_shown_name_finds_its_call() {
 }
 
 async fn check_pages(place: &Place, console: &str) {
-    let page = async |path: &str, fields: &str| loop {
+    let get = async |path: &str, fields: &str| {
         let line =
             format!("curl -sSG --noproxy '*' --cookie $HOME/cookies '{console}{path}' {fields}");
-        let (page, _) = place.typed(&line).await;
-        if page.contains("aria-busy=\"false\"") && !page.contains("catching up") {
+        place.typed(&line).await.0
+    };
+    let page = async |path: &str, fields: &str| loop {
+        // Without its link, each request would begin to load the page again.
+        let mut page = get(path, fields).await;
+        while !page.contains("aria-busy=\"false\"") {
+            let address = between(&page, "still loading. <a href=\"", "\"").replace("&amp;", "&");
+            page = get(&address, "").await;
+        }
+        if !page.contains("catching up") {
             return page;
         }
     };
