@@ -11,7 +11,7 @@ import images
 import storage
 from machine import Machine
 from manifests import Object
-from waiting import T, until
+from waiting import until
 
 REPOSITORY = "registry.example/proofline"
 
@@ -65,7 +65,7 @@ class Cluster:
         folder = self.machine.path(f"/var/log/pods/{key.replace('/', '_')}_{self._pods[key]['metadata']['uid']}/{container}")
         return "".join(file.read_text() for file in sorted(folder.glob("*.log")))
 
-    def until(self, what: str, condition: Callable[[], T | None]) -> T:
+    def until[T](self, what: str, condition: Callable[[], T | None]) -> T:
         def stepped() -> T | None:
             self._step()
             return condition()

@@ -30,7 +30,7 @@ BACKUP = f"s3://acme-backups/ledger?endpoint={company.URL}"
 CREDENTIALS = {"AWS_ACCESS_KEY_ID": company.KEY_ID, "AWS_SECRET_ACCESS_KEY": "not-a-secret"}
 CERTIFICATES = f"""
 new="openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
-$new -subj /CN=root -keyout ca.key -out ca.crt
+$new -subj /CN=root -keyout ca.key -out ca.crt -addext keyUsage=critical,keyCertSign
 $new -subj /CN=servers -keyout tls.key -out tls.crt -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE \
   -addext subjectAltName=IP:{ADDRESS},DNS:relay.example.com,DNS:console.example.com,DNS:proofline-relay.ledger.svc
 """
