@@ -341,6 +341,7 @@ pub fn write_private(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use x509_parser::{extensions::ParsedExtension, pem::parse_x509_pem};
 

@@ -187,7 +187,7 @@ impl DirectoryIds {
         .await?
     }
 
-    /// Adds this node's [`Announcement`] to a request or a response.
+    /// Adds this node's announcement to a request or a response.
     pub fn announce(&self, headers: &mut HeaderMap) {
         let members = self.0.members.load();
         let ids = [(&self.0.node_id, &self.0.own)]

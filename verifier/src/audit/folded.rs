@@ -152,7 +152,11 @@ impl Audit {
             }
             for request in &mut self.approvals.requests {
                 request.over_by_index = runs.get(&request.intent_index).copied().unwrap_or(0);
-                if request.verdict() == Verdict::Allow && request.used_by_index == 0 {
+                let was_withdrawn = (1..request.over_by_index).contains(&request.withdrawn_index);
+                if request.verdict() == Verdict::Allow
+                    && request.used_by_index == 0
+                    && !was_withdrawn
+                {
                     request.used_by_index = request.over_by_index;
                 }
             }

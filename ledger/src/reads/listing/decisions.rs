@@ -255,10 +255,10 @@ pub fn refused_in(
 
 impl ApprovalRow {
     pub(crate) fn summary(self) -> v1::Approval {
-        // A call that ran without an answer has used no approval yet.
-        let used_by = self
-            .used_by
-            .filter(|_| self.verdict() == v1::Verdict::Allow);
+        // A call that ran without an answer, or after its withdrawal, has used no approval.
+        let used_by = self.used_by.filter(|used| {
+            self.verdict() == v1::Verdict::Allow && self.withdrawn_by.is_none_or(|it| it > *used)
+        });
         v1::Approval {
             verdict: self.verdict,
             tenant_id: self.tenant_id,

@@ -201,7 +201,7 @@ async fn compare_console(stage: &Stage, tenant: &str, truth: &Truth) {
     let [calls, denied, held] = truth.verdicts(start_ns..u64::MAX);
     assert_eq!(
         ["Calls", "Denied", "Held for approval"].map(tile),
-        [calls - truth.retries(start_ns), denied, held],
+        [calls, denied, held],
         "{tenant}"
     );
 

@@ -247,6 +247,7 @@ impl Play {
             tool,
             verdict,
             is_granted,
+            continues: None,
             ran_ns: None,
         });
         calls.len() - 1
@@ -455,8 +456,10 @@ impl Play {
 
         let session = self.session(tenant);
         let (entry, _) = self.call(&session, "refund", Verdict::Held).await;
+        let call = self.truth(tenant).calls.len() - 1;
         let requests = &mut self.truth(tenant).requests;
         requests.push(Request {
+            call,
             entry,
             asked_ns: now_unix_ns(),
             session: session.id.clone(),
@@ -477,7 +480,11 @@ impl Play {
         match (request.answered, self.below(6)) {
             (None, _) if now_ns + MARGIN_NS > request.asked_ns + DAY_NS => return,
             (Some((at_ns, _)), _) if now_ns + MARGIN_NS > at_ns + ANSWER_NS => return,
-            (None, 0) => drop(self.call(&session, "refund", Verdict::Held).await),
+            (None, 0) => {
+                self.call(&session, "refund", Verdict::Held).await;
+                self.blocked.pop();
+                self.continue_call(&session, &request);
+            }
             (None, choice) => {
                 self.command(&["rita"], answer(&session, request.entry, Some(choice > 1)))
                     .await;
@@ -490,6 +497,7 @@ impl Play {
             }
             (Some(_), _) => {
                 self.call(&session, "refund", Verdict::Allowed).await;
+                self.continue_call(&session, &request);
                 request.used_ns = Some(now_ns);
             }
         }
@@ -498,6 +506,12 @@ impl Play {
             && request.withdrawn_ns.or(request.used_ns).is_none();
         self.truth(session.tenant).requests[position] = request;
         self.requests.extend(is_open.then_some((session, position)));
+    }
+
+    /// Notes that the newest attempt belongs to the call of a request.
+    fn continue_call(&mut self, session: &Session, request: &Request) {
+        let newest = self.truth(session.tenant).calls.last_mut().unwrap();
+        newest.continues = Some(request.call);
     }
 
     async fn claim(&mut self, tenant: &'static str) {

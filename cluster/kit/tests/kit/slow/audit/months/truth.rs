@@ -47,6 +47,8 @@ pub(super) struct Call {
     pub(super) tool: &'static str,
     pub(super) verdict: Verdict,
     pub(super) is_granted: bool,
+    /// The position of the held call that it repeats, or whose approval it uses.
+    pub(super) continues: Option<usize>,
     /// When it was reported as run although it was blocked.
     pub(super) ran_ns: Option<u64>,
 }
@@ -70,6 +72,8 @@ pub(super) struct Request {
     pub(super) withdrawn_ns: Option<u64>,
     pub(super) used_ns: Option<u64>,
     pub(super) session: String,
+    /// The position of its call.
+    pub(super) call: usize,
     /// When its call first ran although it was held.
     pub(super) ran_ns: Option<u64>,
 }
@@ -266,13 +270,12 @@ impl Truth {
             ),
         ];
         let mut figures = BTreeMap::from(counts.map(|(name, count)| (name, count as u64)));
+        let blocked =
+            calls().filter(|call| matches!(call.verdict, Verdict::Held | Verdict::Denied));
         figures.extend([
-            (
-                "Actions",
-                actions - (self.retries(month.start_ns) - self.retries(month.end_ns)),
-            ),
+            ("Actions", actions),
             ("Denied and held calls", denied + held),
-            ("Findings", denied + held + approved.count() as u64),
+            ("Findings", (blocked.count() + approved.count()) as u64),
         ]);
         figures
     }
@@ -329,9 +332,21 @@ impl Truth {
 
     /// Counts the calls of some time: all, the denied ones, and the held ones.
     pub(super) fn verdicts(&self, during: Range<u64>) -> [u64; 3] {
+        // Once a held call has run, the attempts that followed it are a second call.
+        let is_own = |position: usize, first: usize| {
+            let has_run = self.calls[first]
+                .ran_ns
+                .is_some_and(|at_ns| at_ns < during.end);
+            has_run
+                && self.calls[..position]
+                    .iter()
+                    .all(|it| it.continues != Some(first))
+        };
         let calls = || {
-            self.calls
-                .iter()
+            let calls = self.calls.iter().enumerate();
+            calls
+                .filter(|(position, call)| call.continues.is_none_or(|it| is_own(*position, it)))
+                .map(|(_, call)| call)
                 .filter(|call| during.contains(&call.at_ns))
         };
         let with = |verdict| calls().filter(|call| call.verdict == verdict).count() as u64;
@@ -340,12 +355,6 @@ impl Truth {
             with(Verdict::Denied),
             with(Verdict::Held),
         ]
-    }
-
-    /// Counts the retries that used an approval. The console shows each as one call with its request.
-    pub(super) fn retries(&self, since_ns: u64) -> u64 {
-        let used = self.requests.iter().filter_map(|request| request.used_ns);
-        used.filter(|at_ns| *at_ns >= since_ns).count() as u64
     }
 
     /// Counts an agent's calls that ran in some time, by tool: with a grant, and without.
