@@ -130,86 +130,91 @@ async fn entries_of_session(world: &World, place: usize, session: &str) -> u64 {
         .entries
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn full_inbox_refusal_is_safe_to_retry() {
-    // No state commitment adds an entry while the test counts.
-    let world = World::prepared(3, Tls::Off, |plan| plan.commit_every(60_000).unwrap()).await;
-    let mut marker = world.collector("marker").await;
-    let mut senders = Vec::new();
-    for n in 0..SENDERS {
-        senders.push(world.collector(&format!("sender-{n}")).await);
-    }
-    let requests: Vec<_> = senders
-        .iter_mut()
-        .map(|sender| (sender.id.clone(), large(sender)))
-        .collect();
-    let led = world.leader().await;
-    let standstill = Standstill::stop_followers(&world, led).await;
-    let mut answers = JoinSet::new();
-    for (sender, request) in requests.clone() {
-        let mut ingest = world.ingest(led, &sender);
-        answers.spawn(async move { (sender, ingest.append(request).await) });
-    }
-    let mut refused = BTreeSet::new();
-    while refused.len() < SENDERS - ADMITTED {
-        let (sender, answer) = tokio::time::timeout(TIMEOUT, answers.join_next())
-            .await
-            .expect("refused at once")
-            .unwrap()
-            .unwrap();
-        let status = answer.expect_err("nothing is committed while a majority stands still");
-        assert_eq!(
-            (status.code(), reason(&status).as_str()),
-            (Code::ResourceExhausted, "INBOX_FULL"),
-            "{status:?}"
-        );
-        assert!(
-            status
-                .get_error_details()
-                .retry_info()
-                .is_some_and(|retry| retry.retry_delay.is_some()),
-            "{status:?}"
-        );
-        refused.insert(sender);
-    }
-    drop(standstill);
-    for (sender, answer) in answers.join_all().await {
-        // Accepted submissions are acknowledged now, or their fate is unknown if the leader
-        // changed.
-        assert!(
-            answer.is_ok() || answer.as_ref().is_err_and(|it| reason(it) != "INBOX_FULL"),
-            "{sender} was let in: {answer:?}"
-        );
-    }
-    // Behind this entry nothing of the above is on its way any more.
-    let marked = world.append_through(&mut marker, &[0, 1, 2]).await;
-    for sender in &refused {
-        assert_eq!(
-            last_batch(&world, led, sender).await,
-            0,
-            "{sender} was told that nothing was appended"
-        );
-    }
-    for (sender, request) in requests {
-        let first = world
-            .repeat_through(&sender, request, &[0, 1, 2])
-            .await
-            .first_index;
-        assert!(
-            first > marked || !refused.contains(&sender),
-            "{sender} was refused, and is at {first}, before {marked}"
-        );
-    }
-    let end = world.append_through(&mut marker, &[led]).await;
-    world.published(led, end + 1).await;
-    for sender in &senders {
-        assert_eq!(last_batch(&world, led, &sender.id).await, 1);
-        assert_eq!(
-            entries_of_session(&world, led, &sender.id).await,
-            EVENTS as u64,
-            "{} is there once",
-            sender.id
-        );
+/// All senders must arrive before the isolated leader steps down.
+mod serial {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn full_inbox_refusal_is_safe_to_retry() {
+        // No state commitment adds an entry while the test counts.
+        let world = World::prepared(3, Tls::Off, |plan| plan.commit_every(60_000).unwrap()).await;
+        let mut marker = world.collector("marker").await;
+        let mut senders = Vec::new();
+        for n in 0..SENDERS {
+            senders.push(world.collector(&format!("sender-{n}")).await);
+        }
+        let requests: Vec<_> = senders
+            .iter_mut()
+            .map(|sender| (sender.id.clone(), large(sender)))
+            .collect();
+        let led = world.leader().await;
+        let standstill = Standstill::stop_followers(&world, led).await;
+        let mut answers = JoinSet::new();
+        for (sender, request) in requests.clone() {
+            let mut ingest = world.ingest(led, &sender);
+            answers.spawn(async move { (sender, ingest.append(request).await) });
+        }
+        let mut refused = BTreeSet::new();
+        while refused.len() < SENDERS - ADMITTED {
+            let (sender, answer) = tokio::time::timeout(TIMEOUT, answers.join_next())
+                .await
+                .expect("refused at once")
+                .unwrap()
+                .unwrap();
+            let status = answer.expect_err("nothing is committed while a majority stands still");
+            assert_eq!(
+                (status.code(), reason(&status).as_str()),
+                (Code::ResourceExhausted, "INBOX_FULL"),
+                "{status:?}"
+            );
+            assert!(
+                status
+                    .get_error_details()
+                    .retry_info()
+                    .is_some_and(|retry| retry.retry_delay.is_some()),
+                "{status:?}"
+            );
+            refused.insert(sender);
+        }
+        drop(standstill);
+        for (sender, answer) in answers.join_all().await {
+            // Accepted submissions are acknowledged now, or their fate is unknown if the leader
+            // changed.
+            assert!(
+                answer.is_ok() || answer.as_ref().is_err_and(|it| reason(it) != "INBOX_FULL"),
+                "{sender} was let in: {answer:?}"
+            );
+        }
+        // Behind this entry nothing of the above is on its way any more.
+        let marked = world.append_through(&mut marker, &[0, 1, 2]).await;
+        for sender in &refused {
+            assert_eq!(
+                last_batch(&world, led, sender).await,
+                0,
+                "{sender} was told that nothing was appended"
+            );
+        }
+        for (sender, request) in requests {
+            let first = world
+                .repeat_through(&sender, request, &[0, 1, 2])
+                .await
+                .first_index;
+            assert!(
+                first > marked || !refused.contains(&sender),
+                "{sender} was refused, and is at {first}, before {marked}"
+            );
+        }
+        let end = world.append_through(&mut marker, &[led]).await;
+        world.published(led, end + 1).await;
+        for sender in &senders {
+            assert_eq!(last_batch(&world, led, &sender.id).await, 1);
+            assert_eq!(
+                entries_of_session(&world, led, &sender.id).await,
+                EVENTS as u64,
+                "{} is there once",
+                sender.id
+            );
+        }
     }
 }
 
