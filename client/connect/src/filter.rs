@@ -104,6 +104,7 @@ impl FilterService {
             let read = self.classifier.read(step, &self.maps, &mut event, item);
             read.map_err(invalid)?;
             if keys::prepare(&self.filter, &mut event)? {
+                self.filter.remember_shared_ids(&mut event)?;
                 self.filter.filter(&mut event)?;
             }
 
@@ -134,13 +135,16 @@ impl FilterService {
         self.maps.refresh(Freshness::Seconds(60), calls)?;
 
         let mut wanted = Vec::new();
-        let needs_look =
-            |event: &[u8]| self.filter.may_change(event) || v1::FilterMark::is_on(event);
+        let may_restore = self.filter.may_restore_ids();
+        let needs_look = |event: &[u8]| {
+            may_restore || self.filter.may_change(event) || v1::FilterMark::is_on(event)
+        };
         for item in items.iter_mut().filter(|it| needs_look(&it.event)) {
             let mut event = v1::Event::decode(item.event.as_slice()).context("not an event")?;
             // An event that is signed again may have another place in its batch.
             let was_marked = event.filtered.take().is_some();
             keys::prepare(&self.filter, &mut event)?;
+            self.filter.remember_shared_ids(&mut event)?;
             let has_changed_text = self.filter.filter(&mut event)? || was_marked;
 
             let named = self

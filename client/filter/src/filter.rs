@@ -38,6 +38,8 @@ pub(crate) struct Cache {
     ledger: Option<LedgerKeys>,
     digest_keys: HashMap<String, [u8; 32]>,
     pub(crate) bindings: Recent<v1::GetSessionBindingRequest, v1::GetSessionBindingResponse>,
+    /// By pseudonym, the ids that [`TenantFilter::remember_shared_ids`] has seen.
+    pub(crate) shared_ids: Recent<String, String>,
 }
 
 impl TenantFilter {

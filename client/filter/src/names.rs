@@ -4,15 +4,19 @@
 //! would lose its history, its registration and its containments, and a renamed person their
 //! containments and holds. So such a name keeps the spelling under which the ledger knows it, and
 //! only a new one gets the current pseudonym.
+//!
+//! A credential, server or instance would lose its containments and holds too. Its id may be a
+//! secret, which must not reach a journal. So it gets its pseudonym at once, and the older spelling
+//! is restored from memory.
 
-use proofline_privacy::{agent_ids, rename_agents, rename_initiator, session_ids};
+use proofline_privacy::{agent_ids, rename_agents, rename_initiator, session_ids, shared_ids};
 use proofline_proto::{
     relayed::product_of,
-    v1::{self, GetSessionBindingRequest, GetSessionBindingResponse},
+    v1::{self, GetSessionBindingRequest, GetSessionBindingResponse, TargetKind},
 };
 use thiserror::Error;
 
-use crate::{filter::TenantFilter, keys::KeyError};
+use crate::{filter::TenantFilter, keys::KeyError, spellings::Spellings};
 
 /// The names of an event cannot be filtered yet.
 #[derive(Debug, Error)]
@@ -29,6 +33,24 @@ pub enum NameError {
 type Responses<'a> = &'a dyn Fn(&GetSessionBindingRequest) -> Option<GetSessionBindingResponse>;
 
 impl TenantFilter {
+    /// Remembers the [`shared_ids`] that [`Self::filter`] is about to rename, so that
+    /// [`Self::filter_names_with`] can restore those that are contained or held.
+    pub fn remember_shared_ids(&self, event: &mut v1::Event) -> Result<(), KeyError> {
+        let tenant = event.tenant_id.clone();
+        for (_, id) in shared_ids(event) {
+            let pseudonym = self.pseudonym(&tenant, id)?;
+            if pseudonym != *id {
+                self.cache().shared_ids.insert(pseudonym, id.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether [`Self::filter_names_with`] can change an event that needs no filtering.
+    pub fn may_restore_ids(&self) -> bool {
+        !self.cache().shared_ids.is_empty()
+    }
+
     /// Filters the session ids, agent ids and initiator of an event that has passed
     /// [`Self::filter`], and returns whether it changed. After an error the event is unchanged.
     pub fn filter_names_with(
@@ -37,7 +59,7 @@ impl TenantFilter {
         event: &mut v1::Event,
         responses: Responses<'_>,
     ) -> Result<bool, NameError> {
-        if !self.probe().would_change_names(event) {
+        if !self.probe().would_change_names(event) && !self.may_restore_ids() {
             return Ok(false);
         }
 
@@ -57,6 +79,7 @@ impl TenantFilter {
             rename_agents(&mut filtered, id, &names.agent_id(id)?);
         }
         names.filter_initiator(&mut filtered)?;
+        names.restore_shared_ids(&mut filtered)?;
 
         let is_changed = filtered != *event;
         *event = filtered;
@@ -131,10 +154,14 @@ impl Names<'_> {
                 .spellings(self.tenant, &given.issuer, &given.subject)?;
             let kept = match &bound {
                 Some(bound) => spellings.all().find(|spelling| *spelling == bound.subject),
-                None => {
-                    let (current, all) = (spellings.current(), spellings.all());
-                    self.restricted_spelling(event.session_id(), &issuer, current, all)?
-                }
+                None => restricted_spelling(&spellings, |subject| {
+                    let person = v1::Principal {
+                        issuer: issuer.clone(),
+                        subject: subject.to_owned(),
+                        ..Default::default()
+                    };
+                    self.standing(event.session_id(), TargetKind::Person, person.key())
+                })?,
             };
             rename_initiator(
                 event,
@@ -153,38 +180,66 @@ impl Names<'_> {
         Ok(())
     }
 
-    /// Returns an older spelling of a person, if it is contained or held, and the current one is not.
-    ///
-    /// The responses are cached for one session, so the next sees a release or a new containment.
-    fn restricted_spelling<'s>(
-        &self,
-        session: &str,
-        issuer: &str,
-        current: &str,
-        all: impl Iterator<Item = &'s str>,
-    ) -> Result<Option<&'s str>, NameError> {
-        let standing = |subject: &str| {
-            let person = Some(v1::Principal {
-                issuer: issuer.to_owned(),
-                subject: subject.to_owned(),
-                ..Default::default()
-            });
-            let response = self.ask(GetSessionBindingRequest {
-                person,
-                session_id: session.to_owned(),
-                ..self.request()
-            })?;
-            Ok::<_, NameError>((response.person_contained, response.person_held))
-        };
+    fn restore_shared_ids(&self, event: &mut v1::Event) -> Result<(), NameError> {
+        let session = event.session_id().to_owned();
+        let agent = event.attribution.as_ref().and_then(|it| it.agent.as_ref());
+        let agent = agent.map_or_else(String::new, |it| it.agent_id.clone());
 
-        let (mut strictest, mut kept) = ((false, false), None);
-        for spelling in all.filter(|spelling| *spelling != current) {
-            let found = standing(spelling)?;
-            if found > strictest && found > standing(current)? {
-                (strictest, kept) = (found, Some(spelling));
+        for (kind, id) in shared_ids(event) {
+            let Some(given) = self.filter.cache().shared_ids.get(id).cloned() else {
+                continue;
+            };
+            let spellings = self.filter.spellings(self.tenant, "", &given)?;
+            let kept = restricted_spelling(&spellings, |spelling| match kind {
+                TargetKind::AgentInstance => self.instance_standing(&session, &agent, spelling),
+                _ => self.standing(&session, kind, spelling.to_owned()),
+            })?;
+            if let Some(kept) = kept {
+                kept.clone_into(id);
             }
         }
-        Ok(kept)
+        Ok(())
+    }
+
+    /// An instance is named with its agent, which may be the session's, or with that one's product.
+    fn instance_standing(
+        &self,
+        session: &str,
+        agent: &str,
+        instance: &str,
+    ) -> Result<Standing, NameError> {
+        let agent = match agent {
+            "" => self.binding(session, "")?.agent_id,
+            named => named.to_owned(),
+        };
+
+        let mut strictest = Standing::Free;
+        for owner in [agent.as_str()].into_iter().chain(product_of(&agent)) {
+            let id = format!("{owner}/{instance}");
+            strictest = strictest.max(self.standing(session, TargetKind::AgentInstance, id)?);
+        }
+        Ok(strictest)
+    }
+
+    /// The response is cached for one session, so the next sees a release or a new containment.
+    fn standing(&self, session: &str, kind: TargetKind, id: String) -> Result<Standing, NameError> {
+        let target = v1::Target {
+            kind: kind.into(),
+            id,
+            ..Default::default()
+        };
+        let response = self.ask(GetSessionBindingRequest {
+            target: Some(target),
+            session_id: session.to_owned(),
+            ..self.request()
+        })?;
+
+        Ok(match (response.target_contained, response.target_held) {
+            (false, false) => Standing::Free,
+            (false, true) => Standing::Held,
+            (true, false) => Standing::Contained,
+            (true, true) => Standing::ContainedAndHeld,
+        })
     }
 
     fn binding(&self, session: &str, agent: &str) -> Result<GetSessionBindingResponse, NameError> {
@@ -215,11 +270,36 @@ impl Names<'_> {
             return Err(NameError::Unanswered(Box::new(request)));
         };
 
-        // Outside a session, nothing would renew what the ledger has said of a person.
-        if request.person.is_none() || !request.session_id.is_empty() {
+        // Outside a session, nothing would renew what the ledger has said of a target.
+        if request.target.is_none() || !request.session_id.is_empty() {
             let bindings = &mut self.filter.cache().bindings;
             bindings.insert(request, response.clone());
         }
         Ok(response)
     }
+}
+
+/// What is in force for one spelling of a target, from the mildest to the strictest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Standing {
+    Free,
+    Held,
+    Contained,
+    ContainedAndHeld,
+}
+
+/// Returns an older spelling, if its standing is stricter than that of the current one.
+fn restricted_spelling(
+    spellings: &Spellings,
+    standing: impl Fn(&str) -> Result<Standing, NameError>,
+) -> Result<Option<&str>, NameError> {
+    let current = spellings.current();
+    let (mut strictest, mut kept) = (Standing::Free, None);
+    for spelling in spellings.all().filter(|spelling| *spelling != current) {
+        let found = standing(spelling)?;
+        if found > strictest && found > standing(current)? {
+            (strictest, kept) = (found, Some(spelling));
+        }
+    }
+    Ok(kept)
 }

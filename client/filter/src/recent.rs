@@ -29,6 +29,11 @@ impl<K: Eq + Hash, V> Recent<K, V> {
         self.newer.get(key)
     }
 
+    /// Returns whether nothing has been added.
+    pub fn is_empty(&self) -> bool {
+        self.newer.is_empty()
+    }
+
     /// Adds or replaces a value.
     pub fn insert(&mut self, key: K, value: V) {
         self.older.remove(&key);

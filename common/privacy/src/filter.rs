@@ -219,6 +219,41 @@ pub fn agent_ids(event: &mut v1::Event) -> impl Iterator<Item = &mut String> {
         .chain(agents.map(|agent| &mut agent.subject))
 }
 
+/// Returns the ids of credentials, MCP servers and the agent's instance in an event. Containments
+/// and holds can name them, although [`EventFilter::filter`] renames them.
+pub fn shared_ids(event: &mut v1::Event) -> Vec<(v1::TargetKind, &mut String)> {
+    use v1::TargetKind::{AgentInstance, Credential, Server};
+
+    let mut ids = Vec::new();
+    let mut credentials = Vec::new();
+    if let Some(attribution) = &mut event.attribution {
+        let agent = attribution.agent.as_mut();
+        ids.extend(agent.map(|agent| (AgentInstance, &mut agent.instance_id)));
+        credentials.push(&mut attribution.credential);
+    }
+
+    match &mut event.body {
+        Some(Body::ActionIntent(intent)) => {
+            let tool = intent.tool.as_mut();
+            ids.extend(tool.map(|tool| (Server, &mut tool.server_id)));
+        }
+        Some(Body::McpConnected(server)) => ids.push((Server, &mut server.server_id)),
+        Some(Body::ToolDefined(tool)) => ids.push((Server, &mut tool.server_id)),
+        Some(Body::SubAgentSpawned(spawn)) => credentials.push(&mut spawn.child_credential),
+        Some(Body::CredentialIssued(issued)) => credentials.push(&mut issued.credential),
+        Some(Body::CredentialUsed(used)) => credentials.push(&mut used.credential),
+        Some(Body::CredentialRevoked(revoked)) => {
+            ids.push((Credential, &mut revoked.credential_id));
+        }
+        _ => (),
+    }
+
+    let credentials = credentials.into_iter().flatten();
+    ids.extend(credentials.map(|credential| (Credential, &mut credential.credential_id)));
+    ids.retain(|(_, id)| !id.is_empty());
+    ids
+}
+
 /// Replaces one agent id wherever an event has it.
 pub fn rename_agents(event: &mut v1::Event, given: &str, spelling: &str) {
     for id in agent_ids(event).filter(|id| *id == given) {

@@ -29,7 +29,9 @@ mod text;
 
 pub use address::{addresses, has_address};
 pub use digest::{DIGEST_BYTES, key_digests, may_have_digest, with_digest};
-pub use filter::{EventFilter, agent_ids, rename_agents, rename_initiator, session_ids};
+pub use filter::{
+    EventFilter, agent_ids, rename_agents, rename_initiator, session_ids, shared_ids,
+};
 pub use payload::{PAYLOAD_BYTES_MAX, cut_text};
 pub use pseudonym::{PseudonymKey, has_pseudonym};
 pub use redact::{PatternError, REDACTION_MARK, Redactor};

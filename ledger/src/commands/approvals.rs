@@ -63,24 +63,25 @@ pub fn approval_digest(
     action_digest(tenant, session, agent, &exact.encode_to_vec())
 }
 
-/// Uses up the approval of a held call that entry `index` shows to have run without asking again.
+/// Uses up the approval of a held call that the next entry shows to have run without asking again.
 /// That includes one which is still to be given.
 pub(crate) fn consume_by_run(
     writes: &mut WriteSet<'_>,
-    outcome: &v1::Event,
-    agent: &str,
-    intent: &v1::ActionIntent,
-    index: EntryIndex,
+    event: &v1::Event,
+    action_digest: &[u8],
+    log: &Log,
 ) -> Result<(), StoreFault> {
-    let (tenant, session) = (&outcome.tenant_id, outcome.session_id());
-    let mut key = key::scoped(tenant, session);
-    key.extend(&approval_digest(tenant, session, agent, intent).0);
+    let mut key = key::scoped(&event.tenant_id, event.session_id());
+    key.extend(action_digest);
 
     let row = writes.read::<ApprovalRow>(Table::Approvals, &key)?;
-    if let Some(mut row) =
-        row.filter(|it| it.verdict() != v1::Verdict::Deny && it.used_by.is_none())
-    {
-        row.used_by = Some(index.0);
+    let is_usable = |row: &ApprovalRow| match row.verdict() {
+        v1::Verdict::Deny => false,
+        v1::Verdict::Allow => row.expires_unix_ns > log.now().0,
+        _ => true,
+    };
+    if let Some(mut row) = row.filter(|it| it.used_by.is_none() && is_usable(it)) {
+        row.used_by = Some(log.next().0);
         writes.put(Table::Approvals, key, &row);
     }
     Ok(())

@@ -37,7 +37,7 @@ pub use crate::entry::{entries, entry};
 pub use agents::agents;
 pub use approval_wait::over_by;
 pub use bindings::{
-    find_issuers, is_agent_known, person_standing, session_binding, session_binding_for,
+    find_issuers, is_agent_known, session_binding, session_binding_for, target_standing,
 };
 pub use calls::{calls, ended_call, has_request_key, open_calls, shares_call};
 pub use containment::{ContainmentEntry, containment_changes, containment_statuses, containments};

@@ -548,3 +548,148 @@ fn repeat_of_a_call_that_ran_while_it_was_held_is_a_new_request() {
     assert_eq!(company.verdict("refund"), Verdict::Allow);
     company.assert_verifies();
 }
+
+#[test]
+fn run_that_only_a_target_reports_uses_up_the_approval() {
+    let resource = |uri: &str| v1::Resource {
+        uri: uri.to_owned(),
+        ..Default::default()
+    };
+    let mut call = with_tool("s", "refund");
+    if let Some(Body::ActionIntent(intent)) = &mut call.body {
+        intent.resources.push(resource("bank://order/1"));
+    }
+
+    for (served, expected) in [
+        ("bank://order/1", Verdict::RequireApproval),
+        ("bank://order/2", Verdict::Allow),
+    ] {
+        for runs_first in [false, true] {
+            let mut company = Company::with(&refunds("finance"));
+            let mut target = Collector::new("bank", 61);
+            let scope = v1::RegisterCollector {
+                vantages: vec![v1::Vantage::TargetObserved.into()],
+                ..target.scope()
+            };
+            let world = &mut company.world;
+            world
+                .command(&[ALICE], Action::RegisterCollector(scope))
+                .unwrap();
+            target.open(world).unwrap();
+
+            let access = v1::Event {
+                vantage: v1::Vantage::TargetObserved.into(),
+                body: Some(Body::DataAccess(v1::DataAccess {
+                    resource: Some(resource(served)),
+                    status: v1::OutcomeStatus::Succeeded.into(),
+                    ..Default::default()
+                })),
+                ..unattributed("s")
+            };
+
+            let request = company.hold(call.clone());
+            if !runs_first {
+                company.approve(&request, FAY, Part::Last).unwrap();
+            }
+            target.append(&mut company.world, vec![access]).unwrap();
+            if runs_first {
+                company.approve(&request, FAY, Part::Last).unwrap();
+            }
+
+            assert_eq!(company.ask(call.clone()).1.verdict(), expected);
+            company.assert_verifies();
+        }
+    }
+}
+
+#[test]
+fn run_after_the_end_of_an_approval_has_not_used_it() {
+    for ending in ["none", "withdrawal", "expiry"] {
+        let rule = crate::deciding::rule("any", "require_approval", "context.tool == \"refund\"");
+        let mut company = Company::with(&rule);
+        let mut call = with_tool("s", "refund");
+        let request = company.hold(call.clone());
+        company
+            .sign(A_RESPONDER, Action::ResolveApproval(request.clone()))
+            .unwrap();
+
+        match ending {
+            "withdrawal" => {
+                let withdrawal = crate::deciding::withdrawal(&request);
+                company.sign(A_RESPONDER, withdrawal).unwrap();
+            }
+            "expiry" => company.world.now = request.expires_unix_ns + SECOND_NS,
+            _ => (),
+        }
+        call.event_id = u128::from(request.intent_index).to_be_bytes().to_vec();
+        company.ask(crate::facts::outcome(&call, v1::OutcomeStatus::Succeeded));
+
+        let store = &company.world.store;
+        let listed =
+            listing::approvals(store, TENANT, ListFilter::Everything, EntryIndex(0), 9).unwrap();
+        assert_eq!(listed[0].used_by_index != 0, ending == "none", "{ending}");
+        assert_eq!(company.verdict("refund"), Verdict::RequireApproval);
+    }
+}
+
+#[test]
+fn approved_unreadable_payment_fills_the_limits_until_its_amount_is_known() {
+    use Verdict::{Allow, RequireApproval};
+    use v1::OutcomeStatus::{Failed, Succeeded};
+
+    let payment = |number: u8, currency: &str, amount_minor| {
+        let mut call = with_tool("s", "refund");
+        if let Some(Body::ActionIntent(intent)) = &mut call.body {
+            (intent.currency, intent.amount_minor) = (currency.to_owned(), amount_minor);
+            intent.action_digest = vec![number; 32];
+            intent.resources.push(v1::Resource {
+                uri: "crm://customers/1".to_owned(),
+                tags: Vec::from_iter((amount_minor == 0).then(|| "unreadable".to_owned())),
+                ..Default::default()
+            });
+        }
+        call
+    };
+
+    for fact in [
+        "person_amount_day",
+        "agent_amount_day",
+        "resource_amount_day",
+        "session_amount",
+    ] {
+        for (outcome, expected) in [
+            (None, RequireApproval),
+            (Some((Succeeded, 0)), RequireApproval),
+            (Some((Succeeded, 995)), RequireApproval),
+            (Some((Succeeded, 100)), Allow),
+            (Some((Failed, 0)), Allow),
+        ] {
+            let limit = rule("limit", "finance", &format!("context.{fact} > 1000"));
+            let mut company = Company::with(&limit);
+            let mut unreadable = payment(1, "EUR", 0);
+            let request = company.hold(unreadable.clone());
+            assert_eq!(company.ask(payment(2, "EUR", 10)).1.verdict(), Allow);
+
+            company.approve(&request, FAY, Part::Last).unwrap();
+            let (index, receipt) = company.ask(unreadable.clone());
+            assert_eq!(receipt.verdict(), Allow);
+            if let Some((status, paid)) = outcome {
+                unreadable.event_id = u128::from(index).to_be_bytes().to_vec();
+                let mut report = crate::facts::outcome(&unreadable, status);
+                if let Some(Body::ActionOutcome(outcome)) = &mut report.body {
+                    outcome.amount_minor = paid;
+                }
+                company.ask(report);
+            }
+
+            let verdict = company.ask(payment(3, "EUR", 10)).1.verdict();
+            assert_eq!(verdict, expected, "{fact} after {outcome:?}");
+            if outcome.is_none() {
+                assert_eq!(company.ask(payment(4, "JPY", 10)).1.verdict(), Allow);
+                company.world.now += 26 * 3_600 * SECOND_NS;
+                assert_eq!(company.ask(payment(5, "EUR", 10)).1.verdict(), Allow);
+                company.assert_verifies();
+            }
+        }
+    }
+}

@@ -616,7 +616,7 @@ fn pending_approval_is_not_a_denial() {
     }
 }
 
-fn withdrawal(of: &v1::ResolveApproval) -> Action {
+pub fn withdrawal(of: &v1::ResolveApproval) -> Action {
     Action::WithdrawApproval(v1::WithdrawApproval {
         tenant_id: of.tenant_id.clone(),
         session_id: of.session_id.clone(),

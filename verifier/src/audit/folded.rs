@@ -145,19 +145,33 @@ impl Audit {
         self.recount_folded(&folded, &later);
 
         if self.has(Difference::EndedRequests) {
+            // Some runs are known only from the records of a target.
+            let listed: BTreeMap<_, _> = (self.calls.ran.iter())
+                .filter_map(|ran| Some((ran.call.as_ref()?.first_report, ran.outcome)))
+                .collect();
+
             let mut runs = BTreeMap::new();
             for call in folded.calls.whole() {
-                let run = call.run_despite_block().map(|end| end.index);
+                let reported = call.run_despite_block().map(|end| Moment {
+                    index: end.index,
+                    unix_ns: end.committed_unix_ns,
+                });
+                let run = reported.or_else(|| {
+                    let mut reports = call.reports.iter();
+                    reports.find_map(|it| listed.get(&it.index).copied())
+                });
                 runs.extend(call.reports.iter().filter_map(|it| Some((it.index, run?))));
             }
             for request in &mut self.approvals.requests {
-                request.over_by_index = runs.get(&request.intent_index).copied().unwrap_or(0);
-                let was_withdrawn = (1..request.over_by_index).contains(&request.withdrawn_index);
-                if request.verdict() == Verdict::Allow
-                    && request.used_by_index == 0
-                    && !was_withdrawn
-                {
-                    request.used_by_index = request.over_by_index;
+                let Some(run) = runs.get(&request.intent_index) else {
+                    continue;
+                };
+                request.over_by_index = run.index;
+
+                let was_valid = !(1..run.index).contains(&request.withdrawn_index)
+                    && request.expires_unix_ns > run.unix_ns;
+                if request.verdict() == Verdict::Allow && request.used_by_index == 0 && was_valid {
+                    request.used_by_index = run.index;
                 }
             }
         }

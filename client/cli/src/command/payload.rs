@@ -62,7 +62,7 @@ pub(crate) enum PayloadCommand {
     /// Withdraw an erasure that waits for a hold; takes two registrars
     Withdraw(erasure::WithdrawArguments),
     /// Show whether the payloads of a person, a session or an entry are erased on each node; exit
-    /// code 7 while an erasure waits or is in progress
+    /// code 7 until they are
     #[command(after_help = "Examples:\n  \
                       proofline payload status --issuer https://idp.acme.example --person 00u1 \
                       --tenant acme\n  \

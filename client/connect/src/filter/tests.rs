@@ -75,8 +75,8 @@ impl Fixture {
                     let asked = v1::GetSessionBindingRequest::decode(&*call.request).unwrap();
                     let binding = v1::GetSessionBindingResponse {
                         agent_known: self.known_agents.contains(&asked.agent_id),
-                        person_contained: self.is_dana_contained
-                            && asked.person.is_some_and(|it| it.subject == DANA),
+                        target_contained: self.is_dana_contained
+                            && asked.target.is_some_and(|it| it.id == DANA),
                         ..Default::default()
                     };
                     call.response = Some(binding.encode_to_vec());
@@ -383,5 +383,29 @@ fn new_session_sees_the_containment_of_a_clear_address_begin_and_end() {
             is_clear,
             "{session}"
         );
+    }
+}
+
+#[test]
+fn contained_credential_keeps_its_id_in_the_log_but_not_in_the_journal() {
+    let mut fixture = Fixture::new();
+    for (session, is_contained) in [("before", false), ("during", true), ("after", false)] {
+        let credential = v1::Credential {
+            credential_id: DANA.to_owned(),
+            ..Default::default()
+        };
+        let mut event = event(Body::RunStarted(Default::default()));
+        event.session.get_or_insert_default().session_id = session.to_owned();
+        event.attribution.get_or_insert_default().credential = Some(credential);
+
+        fixture.is_dana_contained = is_contained;
+        let (journaled, recorded) = fixture.run(FilterStep::Record, item(&event, &[]));
+        let (signed, signed_item) = fixture.run(FilterStep::Sign, recorded);
+        let (signed_again, _) = fixture.run(FilterStep::Sign, signed_item);
+
+        assert_ne!(journaled.credential().unwrap().credential_id, DANA);
+        let id = &signed.credential().unwrap().credential_id;
+        assert_eq!(id == DANA, is_contained, "{session}");
+        assert_eq!(signed_again, signed);
     }
 }

@@ -4781,7 +4781,7 @@ type GetSessionBindingRequest struct {
 	Vantage       Vantage                `protobuf:"varint,4,opt,name=vantage,proto3,enum=proofline.v1.Vantage" json:"vantage,omitempty"` // whose `project` to return
 	AgentId       string                 `protobuf:"bytes,5,opt,name=agent_id,json=agentId,proto3" json:"agent_id,omitempty"`             // if set, the response has `agent_known`
 	Series        string                 `protobuf:"bytes,6,opt,name=series,proto3" json:"series,omitempty"`                              // if set, the response has the current session of this series: at most 64 bytes
-	Person        *Principal             `protobuf:"bytes,7,opt,name=person,proto3" json:"person,omitempty"`                              // if set, the response has `person_contained` and `person_held`
+	Target        *Target                `protobuf:"bytes,8,opt,name=target,proto3" json:"target,omitempty"`                              // if set, the response has `target_contained` and `target_held`. Its tenant is the request's
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4858,9 +4858,9 @@ func (x *GetSessionBindingRequest) GetSeries() string {
 	return ""
 }
 
-func (x *GetSessionBindingRequest) GetPerson() *Principal {
+func (x *GetSessionBindingRequest) GetTarget() *Target {
 	if x != nil {
-		return x.Person
+		return x.Target
 	}
 	return nil
 }
@@ -4878,8 +4878,8 @@ type GetSessionBindingResponse struct {
 	AgentKnown         bool                   `protobuf:"varint,9,opt,name=agent_known,json=agentKnown,proto3" json:"agent_known,omitempty"`                               // the request's `agent_id` has an entry, a registration or a containment, or the collector's registration names it
 	CurrentSessionId   string                 `protobuf:"bytes,10,opt,name=current_session_id,json=currentSessionId,proto3" json:"current_session_id,omitempty"`           // of the request's `series`: its name, a hyphen and 8 hex digits. Nodes before release 0.7.0 do not say
 	CurrentUntilUnixNs uint64                 `protobuf:"fixed64,11,opt,name=current_until_unix_ns,json=currentUntilUnixNs,proto3" json:"current_until_unix_ns,omitempty"` // when that session's day ends
-	PersonContained    bool                   `protobuf:"varint,12,opt,name=person_contained,json=personContained,proto3" json:"person_contained,omitempty"`               // a containment in force names the request's `person`
-	PersonHeld         bool                   `protobuf:"varint,13,opt,name=person_held,json=personHeld,proto3" json:"person_held,omitempty"`                              // a hold in force does
+	TargetContained    bool                   `protobuf:"varint,12,opt,name=target_contained,json=targetContained,proto3" json:"target_contained,omitempty"`               // a containment in force names the request's `target`
+	TargetHeld         bool                   `protobuf:"varint,13,opt,name=target_held,json=targetHeld,proto3" json:"target_held,omitempty"`                              // a hold in force does
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -4991,16 +4991,16 @@ func (x *GetSessionBindingResponse) GetCurrentUntilUnixNs() uint64 {
 	return 0
 }
 
-func (x *GetSessionBindingResponse) GetPersonContained() bool {
+func (x *GetSessionBindingResponse) GetTargetContained() bool {
 	if x != nil {
-		return x.PersonContained
+		return x.TargetContained
 	}
 	return false
 }
 
-func (x *GetSessionBindingResponse) GetPersonHeld() bool {
+func (x *GetSessionBindingResponse) GetTargetHeld() bool {
 	if x != nil {
-		return x.PersonHeld
+		return x.TargetHeld
 	}
 	return false
 }
@@ -11184,7 +11184,7 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x12FindEventsResponse\x12\x18\n" +
 	"\aindexes\x18\x01 \x03(\x04R\aindexes\x12#\n" +
 	"\rapply_version\x18\x02 \x01(\rR\fapplyVersion\x12#\n" +
-	"\rwhole_history\x18\x03 \x01(\bR\fwholeHistory\"\x8e\x02\n" +
+	"\rwhole_history\x18\x03 \x01(\bR\fwholeHistory\"\x91\x02\n" +
 	"\x18GetSessionBindingRequest\x12!\n" +
 	"\fcollector_id\x18\x01 \x01(\tR\vcollectorId\x12\x1b\n" +
 	"\ttenant_id\x18\x02 \x01(\tR\btenantId\x12\x1d\n" +
@@ -11192,8 +11192,8 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"session_id\x18\x03 \x01(\tR\tsessionId\x12/\n" +
 	"\avantage\x18\x04 \x01(\x0e2\x15.proofline.v1.VantageR\avantage\x12\x19\n" +
 	"\bagent_id\x18\x05 \x01(\tR\aagentId\x12\x16\n" +
-	"\x06series\x18\x06 \x01(\tR\x06series\x12/\n" +
-	"\x06person\x18\a \x01(\v2\x17.proofline.v1.PrincipalR\x06person\"\x89\x04\n" +
+	"\x06series\x18\x06 \x01(\tR\x06series\x12,\n" +
+	"\x06target\x18\b \x01(\v2\x14.proofline.v1.TargetR\x06targetJ\x04\b\a\x10\b\"\x89\x04\n" +
 	"\x19GetSessionBindingResponse\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\bR\x05known\x125\n" +
 	"\tinitiator\x18\x02 \x01(\v2\x17.proofline.v1.PrincipalR\tinitiator\x12*\n" +
@@ -11209,9 +11209,9 @@ const file_proofline_v1_api_proto_rawDesc = "" +
 	"\x12current_session_id\x18\n" +
 	" \x01(\tR\x10currentSessionId\x121\n" +
 	"\x15current_until_unix_ns\x18\v \x01(\x06R\x12currentUntilUnixNs\x12)\n" +
-	"\x10person_contained\x18\f \x01(\bR\x0fpersonContained\x12\x1f\n" +
-	"\vperson_held\x18\r \x01(\bR\n" +
-	"personHeldB\f\n" +
+	"\x10target_contained\x18\f \x01(\bR\x0ftargetContained\x12\x1f\n" +
+	"\vtarget_held\x18\r \x01(\bR\n" +
+	"targetHeldB\f\n" +
 	"\n" +
 	"_has_calls\"N\n" +
 	"\x13ListErasuresRequest\x12!\n" +
@@ -12110,7 +12110,7 @@ var file_proofline_v1_api_proto_depIdxs = []int32{
 	54,  // 61: proofline.v1.GetCollectorHeadResponse.pseudonym_keys:type_name -> proofline.v1.PseudonymKeyList
 	70,  // 62: proofline.v1.FindEventsRequest.events:type_name -> proofline.v1.EventName
 	192, // 63: proofline.v1.GetSessionBindingRequest.vantage:type_name -> proofline.v1.Vantage
-	179, // 64: proofline.v1.GetSessionBindingRequest.person:type_name -> proofline.v1.Principal
+	188, // 64: proofline.v1.GetSessionBindingRequest.target:type_name -> proofline.v1.Target
 	179, // 65: proofline.v1.GetSessionBindingResponse.initiator:type_name -> proofline.v1.Principal
 	76,  // 66: proofline.v1.ListErasuresResponse.erasures:type_name -> proofline.v1.ErasureSummary
 	79,  // 67: proofline.v1.GetCheckpointResponse.former:type_name -> proofline.v1.FormerCheckpoint

@@ -272,3 +272,38 @@ def test_older_ledger_asks_for_its_upgrade(own_cluster, session):
         with pytest.raises(ConfigError, match="apply version 4"):
             collector.append(event)
         assert collector.append(event, deduplicate=False).proof
+
+
+def test_what_was_contained_before_it_had_a_pseudonym_stays_contained(own_cluster):
+    cluster = own_cluster
+    cluster.start(1)
+    key_id = "AKIA" + "Q7" * 8
+    cluster.respond("contain", "credential", "robot@acme.example")
+    cluster.respond("contain", "credential", key_id)
+    cluster.respond("contain", "server", "/home/dana/crm")
+    cluster.respond("contain", "instance", "billing/dana@pc.example")
+
+    def is_allowed(credential="", server="", instance="", agent="billing"):
+        session = Session(str(uuid.uuid4()), agent=agent, subject="00u1")
+        event = call(session, "read")
+        event.action_intent.tool.server_id = server
+        event.attribution.agent.instance_id = instance
+        if credential:
+            event.attribution.credential.credential_id = credential
+        decision = collector.propose(event)
+
+        logged = str(cluster.entries("--session", session.id))
+        assert ((credential or server or instance) in logged) != decision.allowed
+        return decision.allowed
+
+    with Collector(cluster.profile) as collector:
+        assert not is_allowed(credential="robot@acme.example")
+        assert not is_allowed(credential=key_id)
+        assert not is_allowed(server="/home/dana/crm")
+        assert not is_allowed(instance="dana@pc.example")
+        assert not is_allowed(instance="dana@pc.example", agent="billing~1f")
+
+        assert is_allowed(credential="other@acme.example")
+        assert is_allowed(credential="AKIA" + "Z3" * 8)
+        assert is_allowed(server="/home/kim/crm")
+        assert is_allowed(instance="dana@pc.example", agent="support")

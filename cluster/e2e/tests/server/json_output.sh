@@ -150,12 +150,12 @@ run access collector head gateway
 run access role grant spiffe://ledger.example/person/gone auditor --tenant acme "${alice[@]}"
 run access remove gone --reason left "${alice[@]}"
 run payload retention show
-run payload status --issuer "$issuer" --person dana
+EXIT=7 run payload status --issuer "$issuer" --person dana
 run payload status --person dana --list
 run review readers
 run agent tool list --unmapped
 run payload get "$pending" --out read.json
-run payload status --entry "$pending"
+EXIT=7 run payload status --entry "$pending"
 run search amount --results
 run rules show
 run rules show refunds

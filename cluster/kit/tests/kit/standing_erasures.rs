@@ -138,7 +138,11 @@ async fn withdrawn_order_erases_nothing() {
     let order = waiting["waiting_erasures"][0]["index"].as_str().unwrap();
     let withdraw = format!("payload withdraw {order} --reason mistake");
     assert_eq!(it.signed(REGISTRAR_NAMES, &withdraw).exit_code, 0);
-    assert_eq!(it.status().exit_code, 0);
+    let status = it.status();
+    assert_eq!(
+        (status.exit_code, status.stdout.trim()),
+        (DEGRADED, "never erased")
+    );
 
     let signers = RESPONDER_NAMES.map(|name| it.kit.signer(name));
     let release = ["payload", "hold", "release", "1", "--reason", "settled"];

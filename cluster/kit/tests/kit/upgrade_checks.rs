@@ -2,13 +2,7 @@
 
 use std::{fs, process::Output};
 
-use proofline_kit::{
-    Kit, REGISTRARS, expect, in_checkout,
-    inputs::{RULES, contain},
-    prelude::*,
-    told,
-};
-use proofline_proto::v1::{ContainmentAction, TargetKind};
+use proofline_kit::{Kit, REGISTRARS, expect, in_checkout, inputs::RULES, prelude::*, told};
 use serde_json::Value;
 
 const UPGRADE: &str = "cluster upgrade --to 6 --yes";
@@ -91,45 +85,4 @@ fn checks_that_cannot_run_say_so() {
     expect(&signed, 0, "could not check the cluster's health");
     expect(&signed, 0, "could not check the rules and tool maps");
     expect(&signed, 0, "could not check the releases of the clients");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn containment_that_pseudonyms_would_escape_is_named_until_it_is_repeated() {
-    const ROBOT: &str = "robot@acme.example";
-
-    let kit = Kit::with_apply_version(6);
-    kit.collector("gateway").await;
-    for id in ["tok-7", ROBOT] {
-        let order = contain(
-            ContainmentAction::RevokeCredential,
-            TargetKind::Credential,
-            id,
-        );
-        kit.command(&["rita"], order).await.unwrap();
-    }
-    let named = || {
-        let line = format!(
-            "cluster upgrade --yes --sign-to {} {REGISTRARS}",
-            kit.path("raise")
-        );
-        let _ = fs::remove_file(kit.path("raise"));
-        let warnings = told(&kit.typed("admin", &line));
-        let lines = warnings
-            .lines()
-            .filter(|it| it.contains("contained by its address"));
-        Vec::from_iter(lines.map(|it| it.contains(ROBOT)))
-    };
-    assert_eq!(named(), [true]);
-
-    expect(
-        &kit.typed("admin", "access keys tenant --create --tenant acme"),
-        0,
-        "",
-    );
-    assert_eq!(named(), [true]);
-    kit.sign(
-        "rita",
-        &["contain", "credential", ROBOT, "--reason", "again"],
-    );
-    assert!(named().is_empty());
 }

@@ -6,12 +6,15 @@
 //! | succeeded | what its outcomes report. Where they lack the amount or the count, what it asked for |
 //! | failed, or was refused or cancelled | the records that its outcomes report |
 //!
+//! An unreadable payment that was allowed counts as unknown until an outcome says what it paid. A
+//! later request to pay then reads each total that it is part of as full.
+//!
 //! The row of a call holds what its reports have said, in a form that does not depend on their order.
 //! Each report changes the [counters](super::day_counters) by the difference that it makes there.
 
 use std::collections::BTreeMap;
 
-use proofline_proto::{cut, v1, v1::OutcomeStatus, v1::event::Body};
+use proofline_proto::{UNREADABLE_TAG, cut, v1, v1::OutcomeStatus, v1::event::Body};
 use prost::Message;
 
 use super::add;
@@ -30,6 +33,9 @@ use crate::storage::writes::WriteSet;
 
 /// The unit of a counter of records. That of an amount is its currency, which may be empty.
 const RECORDS: &str = "records";
+
+/// With a currency after it, the unit of a counter of unreadable payments.
+const UNKNOWN: &str = "unknown:";
 
 /// These stand for the call itself, so all its calls would share a limit.
 const PSEUDO_RESOURCES: [&str; 3] = ["shell:", "tool:", "unreadable:"];
@@ -66,6 +72,9 @@ struct CallUsage {
     /// A success has said what it paid.
     #[prost(bool, tag = "10")]
     is_paid: bool,
+    /// The digest of its session, if it is an unreadable payment.
+    #[prost(bytes = "vec", optional, tag = "11")]
+    session: Option<Vec<u8>>,
 }
 
 /// An event, and what is known of its call.
@@ -130,6 +139,16 @@ impl DailyUpdate {
         let mut after = before.clone();
         after.add(report);
 
+        let is_request = report.act.is_intent && !is_unasked(report.event);
+        let is_payment = facts.action == "payment" || !facts.currency.is_empty();
+        let is_unreadable = facts.tags.iter().any(|tag| tag == UNREADABLE_TAG);
+        if is_request && is_payment && is_unreadable {
+            after
+                .asked
+                .insert(format!("{UNKNOWN}{}", facts.currency), 1);
+            after.session = Some(report.session_digest(tx.writes));
+        }
+
         let named = report.act.resources.iter().map(|it| it.uri.as_str());
         let named = named.filter(|uri| after.has_amount() && is_limited(uri));
         let (cut, named): (Vec<_>, Vec<_>) = named.partition(|uri| cut::is_placeholder(uri));
@@ -157,18 +176,33 @@ impl DailyUpdate {
         let total = |holder: &Vec<u8>, unit: &str| {
             counters.total(tx.writes, &sets::day_counter(tenant, holder, unit))
         };
-        let of_person = |unit| person.as_ref().map_or(Ok(0), |it| total(it, unit));
         facts.agent_records_day = total(&agent, RECORDS)?;
-        facts.person_records_day = of_person(RECORDS)?;
+        facts.person_records_day = person.as_ref().map_or(Ok(0), |it| total(it, RECORDS))?;
         if facts.amount > 0 || !facts.currency.is_empty() {
             let currency = facts.currency.as_str();
-            facts.agent_amount_day = total(&agent, currency)?;
-            facts.person_amount_day = of_person(currency)?;
+            // Limits stop an unreadable payment itself as undecided, which contains nothing.
+            let unknown_units = (is_request && !is_unreadable)
+                .then(|| [format!("{UNKNOWN}{currency}"), UNKNOWN.to_owned()]);
+            let is_unknown = |holder: &Vec<u8>| -> Result<bool, StoreFault> {
+                let mut units = unknown_units.iter().flatten();
+                units.try_fold(false, |found, unit| Ok(found || total(holder, unit)? > 0))
+            };
+            let amount = |holder: &Vec<u8>| match is_unknown(holder)? {
+                true => Ok(COUNT_MAX),
+                false => total(holder, currency),
+            };
+
+            facts.agent_amount_day = amount(&agent)?;
+            facts.person_amount_day = person.as_ref().map_or(Ok(0), amount)?;
+            if facts.agent_amount_day == COUNT_MAX && is_unknown(&report.session_digest(tx.writes))?
+            {
+                facts.session_amount = COUNT_MAX;
+            }
 
             // Nobody knows what the resources that were left out have had.
             let mut highest = if cut.is_empty() { 0 } else { COUNT_MAX };
             for resource in &after.resources {
-                highest = highest.max(total(resource, currency)?);
+                highest = highest.max(amount(resource)?);
             }
             facts.resource_amount_day = highest;
         }
@@ -202,6 +236,11 @@ impl Report<'_> {
     fn new_records(&self) -> u64 {
         let Increase { before, after } = self.increase;
         after.records.saturating_sub(before.records)
+    }
+
+    fn session_digest(&self, writes: &WriteSet<'_>) -> Vec<u8> {
+        let name = sets::joined("session", self.event.session_id());
+        writes.member(&name).0.to_vec()
     }
 
     /// Returns the currency of the event's amount. An outcome that names none has its intent's.
@@ -294,7 +333,8 @@ impl CallUsage {
                 (paid.max(self.open_request(unit)), &self.resources[..])
             };
 
-            let holders = self.actors.iter().chain(resources);
+            let session = self.session.iter().filter(|_| unit.starts_with(UNKNOWN));
+            let holders = self.actors.iter().chain(resources).chain(session);
             charges.extend(holders.map(|it| (sets::day_counter(tenant, it, unit), quantity)));
         }
         charges

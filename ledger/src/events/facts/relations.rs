@@ -9,6 +9,7 @@ use v1::{CallResult, ExceededLimit, OutcomeStatus};
 
 use super::Observation;
 use super::intents::{self, IntentRecord};
+use crate::commands::approvals::{approval_digest, consume_by_run};
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::index::link_keys;
 use crate::limits::MEMBERS_PER_EVENT_MAX;
@@ -17,6 +18,7 @@ use crate::model::outcome::shows_run;
 use crate::model::purpose::{PurposeLimit, exceeded_limits};
 use crate::state::Ledger;
 use crate::state::blocked_calls::{self, BlockedCallRow};
+use crate::state::intent_cache::StoredIntent;
 use crate::state::session::{OpenSession, Slot};
 use crate::storage::key;
 use crate::storage::store::{StoreFault, Table};
@@ -86,6 +88,9 @@ impl Observation<'_> {
             (relations.writer_index, relations.writer_session_id) = writer;
         }
 
+        let consumes_approval =
+            !event.history && Feature::RunningCalls.is_in(tx.ledger.log.version);
+        let log = &tx.ledger.log;
         match (&event.body, sources.intent) {
             (Some(Body::ActionIntent(_)), _) => {
                 let session = sources.slot.and_then(|slot| tx.ledger.sessions.at(slot));
@@ -101,25 +106,23 @@ impl Observation<'_> {
                 relations.call_position = intent.call_position;
                 relations.set_result(self.end_call(tx.writes, outcome, intent));
 
-                if self.ran_despite_block
-                    && !event.history
-                    && Feature::RunningCalls.is_in(tx.ledger.log.version)
-                {
-                    let (agent, index) = (&self.facts.agent, tx.ledger.log.next());
-                    crate::commands::approvals::consume_by_run(
-                        tx.writes,
-                        event,
-                        agent,
-                        &intent.action,
-                        index,
-                    )?;
+                if self.ran_despite_block && consumes_approval {
+                    let (tenant, session) = (&event.tenant_id, event.session_id());
+                    let digest =
+                        approval_digest(tenant, session, &self.facts.agent, &intent.action);
+                    consume_by_run(tx.writes, event, &digest.0, log)?;
                 }
             }
             (Some(Body::DataAccess(access)), _) => {
-                if let Some(call) = self.blocked_call_of(tx.ledger, tx.writes, access)? {
-                    (relations.call_index, relations.call_position) = call;
+                if let Some((first, intent)) = self.blocked_call_of(tx.ledger, tx.writes, access)? {
+                    relations.call_index = first;
+                    relations.call_position = intent.call_position();
                     relations.set_result(CallResult::Ran);
                     self.ran_despite_block = true;
+
+                    if consumes_approval {
+                        consume_by_run(tx.writes, event, &intent.decision.action_digest, log)?;
+                    }
                 }
             }
             _ => (),
@@ -170,13 +173,13 @@ impl Observation<'_> {
     }
 
     /// If a target served a resource whose newest call in the session was blocked, returns the
-    /// index and the position of that call's first report.
+    /// index of that call's first report, and the blocked report.
     fn blocked_call_of(
         &self,
         ledger: &Ledger,
         writes: &WriteSet<'_>,
         access: &v1::DataAccess,
-    ) -> Result<Option<(u64, Option<u64>)>, StoreFault> {
+    ) -> Result<Option<(u64, StoredIntent)>, StoreFault> {
         let is_served = self.event.vantage() == v1::Vantage::TargetObserved
             && (access.status() == OutcomeStatus::Succeeded
                 || (access.records > 0 && access.status() != OutcomeStatus::Denied));
@@ -199,8 +202,8 @@ impl Observation<'_> {
                 && may_cause(&intent.action, access)
         });
         Ok(earlier.map(|intent| match intent.decision.same_call_as {
-            0 => (index.0, intent.call_position()),
-            first => (first, intent.call_position()),
+            0 => (index.0, intent),
+            first => (first, intent),
         }))
     }
 

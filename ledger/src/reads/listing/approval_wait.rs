@@ -152,6 +152,13 @@ impl Callers {
                     self.waiting.remove(intent);
                 }
             }
+            // Only the access of a blocked call that a target has served names its call.
+            Some(event::Body::DataAccess(_)) => {
+                let served = decision.relations.as_ref().map(|it| it.call_index);
+                if served.is_some_and(|call| self.waiting.contains(&call)) {
+                    self.waiting.clear();
+                }
+            }
             Some(event::Body::RunEnded(_)) => self.waiting.clear(),
             _ => (),
         }

@@ -7,7 +7,8 @@ use proofline_proto::v1;
 use super::page_start;
 use crate::commands::holds;
 use crate::events::collector_memory;
-use crate::model::{event::is_identifier, target::target_key};
+use crate::model::event::is_identifier;
+use crate::model::target::{names_something, target_key};
 use crate::storage::fact_rows::{SessionCounts, SessionTraits};
 use crate::storage::key;
 use crate::storage::row::{self, AgentRow, SessionRow, TargetRow};
@@ -59,19 +60,18 @@ pub fn is_agent_known(store: &impl Store, tenant: &str, agent: &str) -> Result<b
     )
 }
 
-/// Returns whether a containment in force names a person, and whether a hold does. A privacy filter
-/// must not rename such a person.
-pub fn person_standing(
+/// Returns whether a containment in force names a target of a tenant, and whether a hold does. A
+/// privacy filter must not rename such a target.
+pub fn target_standing(
     store: &impl Store,
     tenant: &str,
-    person: &v1::Principal,
+    target: v1::Target,
 ) -> Result<(bool, bool), StoreFault> {
     let target = v1::Target {
-        kind: v1::TargetKind::Person.into(),
         tenant_id: tenant.to_owned(),
-        id: person.key(),
+        ..target
     };
-    if !is_identifier(&target.id) {
+    if !names_something(&target) {
         return Ok((false, false));
     }
 

@@ -181,7 +181,7 @@ impl NodeContext {
             session_id,
             agent_id,
             series,
-            person,
+            target,
             ..
         } = request.into_inner();
 
@@ -208,13 +208,13 @@ impl NodeContext {
                     UnixNanos(clock::now_unix_ns()),
                 )?,
             };
-            let (person_contained, person_held) = match &person {
-                Some(person) => listing::person_standing(state, &tenant_id, person)?,
+            let (target_contained, target_held) = match target {
+                Some(target) => listing::target_standing(state, &tenant_id, target)?,
                 None => (false, false),
             };
             Ok(GetSessionBindingResponse {
-                person_contained,
-                person_held,
+                target_contained,
+                target_held,
                 current_session_id,
                 current_until_unix_ns: until.0,
                 agent_known: registration.agents.contains(&agent_id)

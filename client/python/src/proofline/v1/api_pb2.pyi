@@ -864,25 +864,25 @@ class FindEventsResponse(_message.Message):
     def __init__(self, indexes: _Optional[_Iterable[int]] = ..., apply_version: _Optional[int] = ..., whole_history: _Optional[bool] = ...) -> None: ...
 
 class GetSessionBindingRequest(_message.Message):
-    __slots__ = ("collector_id", "tenant_id", "session_id", "vantage", "agent_id", "series", "person")
+    __slots__ = ("collector_id", "tenant_id", "session_id", "vantage", "agent_id", "series", "target")
     COLLECTOR_ID_FIELD_NUMBER: _ClassVar[int]
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     VANTAGE_FIELD_NUMBER: _ClassVar[int]
     AGENT_ID_FIELD_NUMBER: _ClassVar[int]
     SERIES_FIELD_NUMBER: _ClassVar[int]
-    PERSON_FIELD_NUMBER: _ClassVar[int]
+    TARGET_FIELD_NUMBER: _ClassVar[int]
     collector_id: str
     tenant_id: str
     session_id: str
     vantage: _event_pb2.Vantage
     agent_id: str
     series: str
-    person: _event_pb2.Principal
-    def __init__(self, collector_id: _Optional[str] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., vantage: _Optional[_Union[_event_pb2.Vantage, str]] = ..., agent_id: _Optional[str] = ..., series: _Optional[str] = ..., person: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ...) -> None: ...
+    target: _containment_pb2.Target
+    def __init__(self, collector_id: _Optional[str] = ..., tenant_id: _Optional[str] = ..., session_id: _Optional[str] = ..., vantage: _Optional[_Union[_event_pb2.Vantage, str]] = ..., agent_id: _Optional[str] = ..., series: _Optional[str] = ..., target: _Optional[_Union[_containment_pb2.Target, _Mapping]] = ...) -> None: ...
 
 class GetSessionBindingResponse(_message.Message):
-    __slots__ = ("known", "initiator", "parent_session_id", "agent_id", "has_calls", "project", "purpose_id", "project_path", "agent_known", "current_session_id", "current_until_unix_ns", "person_contained", "person_held")
+    __slots__ = ("known", "initiator", "parent_session_id", "agent_id", "has_calls", "project", "purpose_id", "project_path", "agent_known", "current_session_id", "current_until_unix_ns", "target_contained", "target_held")
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     INITIATOR_FIELD_NUMBER: _ClassVar[int]
     PARENT_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
@@ -894,8 +894,8 @@ class GetSessionBindingResponse(_message.Message):
     AGENT_KNOWN_FIELD_NUMBER: _ClassVar[int]
     CURRENT_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     CURRENT_UNTIL_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
-    PERSON_CONTAINED_FIELD_NUMBER: _ClassVar[int]
-    PERSON_HELD_FIELD_NUMBER: _ClassVar[int]
+    TARGET_CONTAINED_FIELD_NUMBER: _ClassVar[int]
+    TARGET_HELD_FIELD_NUMBER: _ClassVar[int]
     known: bool
     initiator: _event_pb2.Principal
     parent_session_id: str
@@ -907,9 +907,9 @@ class GetSessionBindingResponse(_message.Message):
     agent_known: bool
     current_session_id: str
     current_until_unix_ns: int
-    person_contained: bool
-    person_held: bool
-    def __init__(self, known: _Optional[bool] = ..., initiator: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., parent_session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., has_calls: _Optional[bool] = ..., project: _Optional[bytes] = ..., purpose_id: _Optional[str] = ..., project_path: _Optional[bytes] = ..., agent_known: _Optional[bool] = ..., current_session_id: _Optional[str] = ..., current_until_unix_ns: _Optional[int] = ..., person_contained: _Optional[bool] = ..., person_held: _Optional[bool] = ...) -> None: ...
+    target_contained: bool
+    target_held: bool
+    def __init__(self, known: _Optional[bool] = ..., initiator: _Optional[_Union[_event_pb2.Principal, _Mapping]] = ..., parent_session_id: _Optional[str] = ..., agent_id: _Optional[str] = ..., has_calls: _Optional[bool] = ..., project: _Optional[bytes] = ..., purpose_id: _Optional[str] = ..., project_path: _Optional[bytes] = ..., agent_known: _Optional[bool] = ..., current_session_id: _Optional[str] = ..., current_until_unix_ns: _Optional[int] = ..., target_contained: _Optional[bool] = ..., target_held: _Optional[bool] = ...) -> None: ...
 
 class ListErasuresRequest(_message.Message):
     __slots__ = ("collector_id", "after")

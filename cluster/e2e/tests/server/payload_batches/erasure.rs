@@ -108,7 +108,7 @@ async fn erasures_reach_all_nodes_and_are_proven() {
             "auditor",
             &format!("payload status --entry {}", uploads[5].index),
         ),
-        0,
+        7,
         "never erased",
     );
     assert_eq!(

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, anyhow};
-use proofline_client::has_address;
 use proofline_ledger::{BundleFile, Mode, RuleProblem, RuleSet};
 use proofline_proto::{feature::Feature, v1};
 use proofline_tools::ToolMap;
@@ -13,8 +12,6 @@ use proofline_views::{
     self as views, Connection, Listing,
     clock::{HOUR_NS, now_ns},
     cluster::redundancy,
-    containment::Containment,
-    describe,
     error::could_not_check,
     lineage::{self, Completeness, Window, WindowBound},
     names,
@@ -131,7 +128,6 @@ async fn check_tenants(to: u32, connection: &Connection) -> Result<Vec<String>> 
                     .to_owned(),
             );
         }
-        lines.extend(check_clear_targets(&in_force.value.containments, connection).await);
         warnings.extend(lines.iter().map(|line| format!("tenant {tenant}: {line}")));
     }
 
@@ -159,31 +155,6 @@ async fn check_tenants(to: u32, connection: &Connection) -> Result<Vec<String>> 
         }
     }));
     Ok(warnings)
-}
-
-/// Collectors keep the spelling of a contained person, session or agent, and of nothing else.
-async fn check_clear_targets(in_force: &[Containment], connection: &Connection) -> Vec<String> {
-    use v1::TargetKind::{AgentInstance, Credential, Server};
-
-    let contained = Vec::from_iter(in_force.iter().flat_map(|it| &it.targets));
-    let in_clear = contained.iter().filter(|it| {
-        matches!(it.kind(), AgentInstance | Credential | Server) && has_address(&it.id)
-    });
-
-    let mut lines = Vec::new();
-    for target in in_clear {
-        // Without the tenant's keys, the pseudonym is not known to be contained.
-        let spellings = names::targets(target, connection).await.unwrap_or_default();
-        let newest = spellings.first().filter(|it| it != target);
-        if !newest.is_some_and(|it| contained.contains(&it)) {
-            lines.push(format!(
-                "{} is contained by its address, and new events have its pseudonym. Contain it \
-                 again, from a profile with the tenant's keys",
-                describe::target(target)
-            ));
-        }
-    }
-    lines
 }
 
 fn check_backup(reported: Option<&v1::Redundancy>) -> Option<String> {

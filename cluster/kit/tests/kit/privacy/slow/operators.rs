@@ -27,11 +27,8 @@ async fn address_is_found_and_erased_under_every_key() {
         "{found}"
     );
     let person = format!("--issuer {ISSUER} --person {DANA}");
-    assert!(
-        ledger
-            .sh(&format!("proofline payload status {person}"))
-            .contains("never erased")
-    );
+    let (is_erased, status, _) = ledger.try_sh(&format!("proofline payload status {person}"));
+    assert!(!is_erased && status.contains("never erased"), "{status}");
     ledger.sh(&format!(
         "proofline payload erase {person} --ground 'request of {DANA}' $registrars"
     ));

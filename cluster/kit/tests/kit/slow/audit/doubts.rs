@@ -75,13 +75,32 @@ async fn pack_counts_the_calls_with_an_unknown_outcome() {
 #[tokio::test(flavor = "multi_thread")]
 async fn held_call_that_ran_no_longer_waits() {
     let mut scene = Scene::on(Kit::start());
-    let [ran, waiting] = ["ran", "waiting"].map(|it| scene.intent(it, "deploy", "db://a"));
-    scene.append(&ran).await;
-    scene.append(&waiting).await;
-    scene.append(&scene.outcome(&ran, |_| ())).await;
+    let intents = ["ran", "served", "waiting"].map(|it| scene.intent(it, "deploy", "db://a"));
+    for intent in &intents {
+        scene.append(intent).await;
+    }
+    scene.append(&scene.outcome(&intents[0], |_| ())).await;
+
+    let access = v1::DataAccess {
+        resource: Some(v1::Resource {
+            uri: "db://a".to_owned(),
+            ..Default::default()
+        }),
+        records: 1,
+        ..Default::default()
+    };
+    let mut report = scene.event("served", Body::DataAccess(access));
+    report.set_vantage(v1::Vantage::TargetObserved);
+    scene.append(&report).await;
 
     let states = scene.pack().table("approvals", "state");
-    assert_eq!(states, ["expired", "waiting"]);
+    assert_eq!(states, ["expired", "expired", "waiting"]);
+
+    let pending = told(&scene.run("approval list"));
+    assert!(
+        pending.contains("waiting") && !pending.contains("served"),
+        "{pending}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
