@@ -318,6 +318,9 @@ pub(crate) fn observe<'a>(
             session_scope: &session_scope,
         };
         facts.currency.push_str(report.currency());
+        if let Some((session, intent)) = session.as_mut().zip(intent.as_ref()) {
+            session.count_overpayment(&increase, intent);
+        }
 
         // A target reports calls that their own reporters have counted.
         let is_live = !event.history && !is_mismatch && !is_target_report(event, version);

@@ -54,7 +54,7 @@ pub(crate) struct SessionCounts {
     pub(crate) reach_systems: u64,
     #[prost(bool, tag = "22")]
     pub(crate) overflow: bool,
-    /// The total amount of allowed intents.
+    /// The total amount of allowed intents, and from apply version 7 what was paid beyond that.
     #[prost(uint64, tag = "25")]
     pub(crate) asked: u64,
     /// The turn number, from 0.

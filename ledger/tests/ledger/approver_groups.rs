@@ -637,20 +637,6 @@ fn approved_unreadable_payment_fills_the_limits_until_its_amount_is_known() {
     use Verdict::{Allow, RequireApproval};
     use v1::OutcomeStatus::{Failed, Succeeded};
 
-    let payment = |number: u8, currency: &str, amount_minor| {
-        let mut call = with_tool("s", "refund");
-        if let Some(Body::ActionIntent(intent)) = &mut call.body {
-            (intent.currency, intent.amount_minor) = (currency.to_owned(), amount_minor);
-            intent.action_digest = vec![number; 32];
-            intent.resources.push(v1::Resource {
-                uri: "crm://customers/1".to_owned(),
-                tags: Vec::from_iter((amount_minor == 0).then(|| "unreadable".to_owned())),
-                ..Default::default()
-            });
-        }
-        call
-    };
-
     for fact in [
         "person_amount_day",
         "agent_amount_day",
@@ -675,11 +661,7 @@ fn approved_unreadable_payment_fills_the_limits_until_its_amount_is_known() {
             assert_eq!(receipt.verdict(), Allow);
             if let Some((status, paid)) = outcome {
                 unreadable.event_id = u128::from(index).to_be_bytes().to_vec();
-                let mut report = crate::facts::outcome(&unreadable, status);
-                if let Some(Body::ActionOutcome(outcome)) = &mut report.body {
-                    outcome.amount_minor = paid;
-                }
-                company.ask(report);
+                company.ask(paid_outcome(&unreadable, status, paid));
             }
 
             let verdict = company.ask(payment(3, "EUR", 10)).1.verdict();
@@ -692,4 +674,47 @@ fn approved_unreadable_payment_fills_the_limits_until_its_amount_is_known() {
             }
         }
     }
+}
+
+#[test]
+fn limit_of_a_session_adds_a_request_to_what_was_paid_without_permission() {
+    for (asked, paid, expected) in [
+        (100, 100, Verdict::Allow),
+        (100, 990, Verdict::Allow),
+        (100, 991, Verdict::RequireApproval),
+        (991, 991, Verdict::RequireApproval),
+    ] {
+        let limit = "context.amount > 500 || context.session_amount > 1000";
+        let mut company = Company::with(&rule("limit", "finance", limit));
+        let mut first = payment(1, "EUR", asked);
+        let (index, _) = company.ask(first.clone());
+        first.event_id = u128::from(index).to_be_bytes().to_vec();
+        company.ask(paid_outcome(&first, v1::OutcomeStatus::Succeeded, paid));
+
+        let verdict = company.ask(payment(2, "EUR", 10)).1.verdict();
+        assert_eq!(verdict, expected, "{paid} for {asked}");
+    }
+}
+
+/// A payment of 0 is unreadable.
+fn payment(number: u8, currency: &str, amount_minor: u64) -> v1::Event {
+    let mut call = with_tool("s", "refund");
+    if let Some(Body::ActionIntent(intent)) = &mut call.body {
+        (intent.currency, intent.amount_minor) = (currency.to_owned(), amount_minor);
+        intent.action_digest = vec![number; 32];
+        intent.resources.push(v1::Resource {
+            uri: "crm://customers/1".to_owned(),
+            tags: Vec::from_iter((amount_minor == 0).then(|| "unreadable".to_owned())),
+            ..Default::default()
+        });
+    }
+    call
+}
+
+fn paid_outcome(call: &v1::Event, status: v1::OutcomeStatus, paid: u64) -> v1::Event {
+    let mut report = crate::facts::outcome(call, status);
+    if let Some(Body::ActionOutcome(outcome)) = &mut report.body {
+        outcome.amount_minor = paid;
+    }
+    report
 }

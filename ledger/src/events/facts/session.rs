@@ -1,5 +1,6 @@
 //! Facts about a session and its ancestors.
 
+use super::intents::IntentRecord;
 use crate::state::Tx;
 use proofline_proto::{feature::Feature, v1};
 use v1::event::Body;
@@ -174,6 +175,18 @@ impl SessionState {
         }
 
         Ok(())
+    }
+
+    /// Counts what a call has paid beyond its permission as requested, so that later intents add to it.
+    pub(super) fn count_overpayment(&mut self, increase: &Increase, intent: &IntentRecord) {
+        let permitted = if intent.was_blocked {
+            0
+        } else {
+            intent.action.amount_minor
+        };
+        let counted = permitted.max(increase.before.amount);
+        let excess = increase.after.amount.saturating_sub(counted);
+        self.counts.now.asked = add(self.counts.now.asked, excess);
     }
 
     /// Returns whether the session or one of its ancestors is tainted by untrusted content.
