@@ -5,6 +5,7 @@
 //! would hide is returned in clear only if the log already has it that way.
 
 mod command;
+mod instances;
 mod issuers;
 mod key_list;
 mod resolve;
@@ -23,6 +24,7 @@ use proofline_verifier::model::targets::digest;
 
 pub use self::{
     command::{operator_registration, operator_subject, passkey_subjects, private_action, targets},
+    instances::are_new_instances,
     issuers::{Namesake, other_issuers, try_other_issuers},
     key_list::{had_several_sets, key_list, lacking_keys},
     resolve::{MatchMode, ResolvedName, resolve, split_person},

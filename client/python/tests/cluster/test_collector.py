@@ -1,6 +1,7 @@
 """The collector against real nodes."""
 
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -274,36 +275,57 @@ def test_older_ledger_asks_for_its_upgrade(own_cluster, session):
         assert collector.append(event, deduplicate=False).proof
 
 
+def call_through(credential="", server="", instance="", agent="billing"):
+    session = Session(str(uuid.uuid4()), agent=agent, subject="00u1")
+    event = call(session, "read")
+    event.action_intent.tool.server_id = server
+    event.attribution.agent.instance_id = instance
+    if credential:
+        event.attribution.credential.credential_id = credential
+    return event
+
+
 def test_what_was_contained_before_it_had_a_pseudonym_stays_contained(own_cluster):
     cluster = own_cluster
-    cluster.start(1)
+    cluster.start(1, "--apply-version=6")
     key_id = "AKIA" + "Q7" * 8
-    cluster.respond("contain", "credential", "robot@acme.example")
+    earlier = cluster.root / "earlier.json"
+    earlier.write_text(f"""{{
+        "session": {{"session_id": "earlier"}},
+        "attribution": {{
+            "initiator": {{"kind": "human", "subject": "00u1"}},
+            "agent": {{"agent_id": "billing", "instance_id": "dana@pc.example"}},
+            "credential": {{"credential_id": "{key_id}"}}
+        }},
+        "action_intent": {{
+            "verb": "tool_call",
+            "tool": {{"name": "read", "server_id": "/home/dana/crm"}}
+        }}
+    }}""")
+    append = ["event", "append", earlier, "--no-privacy-filter", "--lane=9"]
+    run("proofline", "--profile", cluster.profile, *append)
     cluster.respond("contain", "credential", key_id)
-    cluster.respond("contain", "server", "/home/dana/crm")
     cluster.respond("contain", "instance", "billing/dana@pc.example")
+    cluster.respond("contain", "server", "/home/dana/crm")
 
-    def is_allowed(credential="", server="", instance="", agent="billing"):
-        session = Session(str(uuid.uuid4()), agent=agent, subject="00u1")
-        event = call(session, "read")
-        event.action_intent.tool.server_id = server
-        event.attribution.agent.instance_id = instance
-        if credential:
-            event.attribution.credential.credential_id = credential
+    # The collector makes a key of its own, so only the clear ids can match.
+    shutil.rmtree(cluster.directory / "clients/tenant-keys", ignore_errors=True)
+    signers = [cluster.alice, cluster.bob]
+    cluster.admin("cluster", "upgrade", "--yes", "--reason=test", *signers)
+
+    def is_allowed(agent="billing", **ids):
+        event = call_through(agent=agent, **ids)
         decision = collector.propose(event)
-
-        logged = str(cluster.entries("--session", session.id))
-        assert ((credential or server or instance) in logged) != decision.allowed
+        logged = str(cluster.entries("--session", event.session.session_id))
+        assert all(it in logged for it in ids.values()) != decision.allowed
         return decision.allowed
 
     with Collector(cluster.profile) as collector:
-        assert not is_allowed(credential="robot@acme.example")
         assert not is_allowed(credential=key_id)
         assert not is_allowed(server="/home/dana/crm")
         assert not is_allowed(instance="dana@pc.example")
         assert not is_allowed(instance="dana@pc.example", agent="billing~1f")
 
-        assert is_allowed(credential="other@acme.example")
         assert is_allowed(credential="AKIA" + "Z3" * 8)
         assert is_allowed(server="/home/kim/crm")
         assert is_allowed(instance="dana@pc.example", agent="support")

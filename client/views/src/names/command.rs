@@ -9,7 +9,9 @@ use proofline_proto::{
 };
 use serde_json::Value;
 
-use super::{candidates, free_text, in_log, is_private, key_list, no_key, recorded, spellings};
+use super::{
+    candidates, free_text, in_log, instances, is_private, key_list, no_key, recorded, spellings,
+};
 use crate::connection::Connection;
 
 /// The fields of commands that hold an operator's own words.
@@ -146,11 +148,19 @@ pub async fn targets(typed: &v1::Target, connection: &Connection) -> Result<Vec<
         }
         // An agent's id may contain a slash itself.
         TargetKind::AgentInstance => match typed.id.rsplit_once('/') {
-            Some((agent, instance)) => vec![format!(
-                "{}/{}",
-                super::agent(tenant, agent, connection).await?,
-                current(tenant, Dimension::Credential, instance, connection)?
-            )],
+            Some((agent, instance)) => {
+                let agent = super::agent(tenant, agent, connection).await?;
+                let newest = current(tenant, Dimension::Credential, instance, connection)?;
+
+                let all = candidates(tenant, Dimension::Credential, instance, connection)?;
+                let all = all.into_iter().flatten().chain([instance.to_owned()]);
+                let older = all.filter(|it| *it != newest);
+                let older = older.map(|it| format!("{agent}/{it}"));
+
+                let mut ids = vec![format!("{agent}/{newest}")];
+                ids.extend(Box::pin(instances::in_log(typed, older.collect(), connection)).await);
+                ids
+            }
             None => vec![typed.id.clone()],
         },
         TargetKind::Tenant | TargetKind::Unspecified => vec![typed.id.clone()],

@@ -1,13 +1,12 @@
 //! Warns of a containment that names something other than was meant.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use proofline_client::SessionName;
 use proofline_proto::feature::Feature;
 use proofline_proto::{relayed::product_of, v1};
 use proofline_text::shell::quote_printable as quote;
 use proofline_verifier::{
     escape,
-    internal::walk_of_subjects,
     model::targets::{is_import_session, is_token_id},
 };
 use proofline_views::{
@@ -15,6 +14,7 @@ use proofline_views::{
     connection::Listing,
     incident::Incident,
     lineage::{Completeness, Window},
+    names::are_new_instances,
     report::admin::UncoveredCredentials,
 };
 use tonic::Code;
@@ -214,29 +214,6 @@ async fn is_new(target: &v1::Target, kind: v1::Dimension, connection: &Connectio
 
     // The command and its containment carry the key too.
     Ok(counts.iter().all(|count| count.entries <= 2))
-}
-
-/// An instance has no key of its own, so a walk looks for its sessions among its agent's.
-async fn are_new_instances(instances: &[v1::Target], connection: &Connection) -> Result<bool> {
-    let mut walk = walk_of_subjects(instances).context("an instance has a walk")?;
-    walk.question.get_or_insert_default().depth = 1;
-
-    let mut is_found = false;
-    let purpose = "the sessions of a contained instance".to_owned();
-    let lookup = views::lineage::trace(walk, purpose, connection, |page| {
-        is_found |= !page.verified.edges.is_empty();
-        Ok(())
-    });
-    let result = tokio::time::timeout(LOOKUP_TIMEOUT, Box::pin(lookup))
-        .await
-        .context("the search for its sessions took too long")??;
-
-    ensure!(
-        is_found || result.completeness() == Completeness::Complete,
-        "{}",
-        result.detail()
-    );
-    Ok(!is_found)
 }
 
 /// Warns if the containment names an incident that is not open yet. It is linked once that is
