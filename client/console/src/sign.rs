@@ -16,9 +16,8 @@ use proofline_views::{
     Listing, approval,
     clock::{SECOND_NS, now_ns},
     command_file::{COMMAND_LIFETIME, CommandFile},
-    describe,
+    command_names, describe,
     error::in_one_line,
-    names,
 };
 use prost::Message as _;
 use zeroize::Zeroizing;
@@ -146,7 +145,7 @@ pub(crate) fn form(
 /// Returns the link to the signing page for a form's command.
 pub(crate) async fn passkey_link(at: &RequestContext) -> Result<String> {
     let action = action(&at.query, now_ns())?;
-    let mut action = names::private_action(action, at.connection()).await?;
+    let mut action = command_names::private_action(action, at.connection()).await?;
     let subject = at
         .reader
         .person
@@ -334,7 +333,7 @@ async fn signed(at: &RequestContext) -> Result<CommandFile> {
 
     let now = at.connection().ledger_time().await;
     let action = action(&at.query, clock::to_unix_ns(now))?;
-    let mut action = names::private_action(action, at.connection()).await?;
+    let mut action = command_names::private_action(action, at.connection()).await?;
     let signatory = signatory(at).await?;
     let signers = vec![signatory.operator_id.clone()];
     name_approvers(at, &mut action, Signers::Keys(&signers)).await?;

@@ -28,6 +28,7 @@ pub mod clock;
 pub mod cluster;
 pub mod collector;
 pub mod command_file;
+pub mod command_names;
 pub mod connection;
 pub mod containment;
 pub mod content;

@@ -4,10 +4,8 @@
 //! Older entries may have it under an older key, or in clear. Always true: a name that the filter
 //! would hide is returned in clear only if the log already has it that way.
 
-mod command;
-mod instances;
 mod issuers;
-mod key_list;
+pub(crate) mod key_list;
 mod resolve;
 
 use std::collections::BTreeSet;
@@ -23,8 +21,6 @@ use proofline_proto::{
 use proofline_verifier::model::targets::digest;
 
 pub use self::{
-    command::{operator_registration, operator_subject, passkey_subjects, private_action, targets},
-    instances::are_new_instances,
     issuers::{Namesake, other_issuers, try_other_issuers},
     key_list::{had_several_sets, key_list, lacking_keys},
     resolve::{MatchMode, ResolvedName, resolve, split_person},
@@ -323,7 +319,7 @@ fn depends_on_key(dimension: Dimension, typed: &str) -> bool {
     one != other
 }
 
-fn is_private(dimension: Dimension, typed: &str) -> bool {
+pub(crate) fn is_private(dimension: Dimension, typed: &str) -> bool {
     !spell(dimension, typed, &[PseudonymKey::new([0; 32])]).is_empty()
 }
 
@@ -373,7 +369,7 @@ pub async fn is_recorded(
 }
 
 /// Returns those of the names that an entry has. The log does not record this lookup.
-async fn in_log(
+pub(crate) async fn in_log(
     tenant: &str,
     dimension: Dimension,
     names: Vec<String>,

@@ -19,9 +19,9 @@ use proofline_verifier::{command_authority, escape, escape_json};
 use proofline_views::{
     Connection,
     command_file::{COMMAND_LIFETIME, CommandFile},
+    command_names,
     describe::{self, cosigners},
     error::in_one_line,
-    names,
     report::admin::{CommandDetails, CommandResult, SignedCommandDocument},
     retention::{WaitingErasures, release_effects},
     rules::changes::{ChangedNames, RuleChanges},
@@ -128,7 +128,7 @@ impl Prepared {
         signing: &SigningArguments,
         connection: &Connection,
     ) -> Result<Self> {
-        let action = names::private_action(action, connection).await?;
+        let action = command_names::private_action(action, connection).await?;
         if let Some(target) = target_of(&action) {
             errln!("target: {}", escape(&target));
         }
@@ -263,7 +263,7 @@ pub(super) async fn cover_older_spellings(
     signing: &SigningArguments,
     connection: &Connection,
 ) -> Result<v1::Target> {
-    let mut targets = names::targets(typed, connection).await?.into_iter();
+    let mut targets = command_names::targets(typed, connection).await?.into_iter();
     let current = targets.next().unwrap_or_else(|| typed.clone());
     for older in targets {
         let id = escape(&older.id);

@@ -136,7 +136,7 @@ impl Screen for DecideScreen {
             target.id = name.into_key()?;
 
             // New events carry the first spelling.
-            let mut spellings = views::names::targets(target, view.connection())
+            let mut spellings = views::command_names::targets(target, view.connection())
                 .await?
                 .into_iter();
             *target = spellings

@@ -48,7 +48,7 @@ pub async fn lacking_keys(tenant: &str, connection: &Connection) -> Result<Optio
 }
 
 /// Marks the connection's results as incomplete if a key is lacking.
-pub(super) async fn check(tenant: &str, connection: &Connection) -> Result<()> {
+pub(crate) async fn check(tenant: &str, connection: &Connection) -> Result<()> {
     if let Some(cause) = lacking_keys(tenant, connection).await? {
         connection.mark_incomplete(&cause);
     }

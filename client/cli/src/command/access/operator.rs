@@ -181,7 +181,8 @@ pub(super) async fn run(
                     );
 
                     let mut tenants =
-                        views::names::passkey_subjects(&tenants, &subject, connection).await?;
+                        views::command_names::passkey_subjects(&tenants, &subject, connection)
+                            .await?;
                     for tenant in &mut tenants {
                         tenant.confirms_only = confirms_only;
                         tenant.groups.clone_from(&groups);
@@ -211,7 +212,8 @@ pub(super) async fn run(
                     };
                     let tenant = tenants.first().map(String::as_str);
                     Action::RegisterOperator(
-                        views::names::operator_registration(operator, tenant, connection).await?,
+                        views::command_names::operator_registration(operator, tenant, connection)
+                            .await?,
                     )
                 }
             };

@@ -11,7 +11,7 @@ use proofline_proto::{
 };
 use proofline_verifier::escape;
 use proofline_views::{
-    self as views, Connection, Listing, Proto,
+    self as views, Connection, Listing, Proto, command_names,
     error::could_not_check,
     names,
     report::admin::{TenantKeyFile, TenantKeyReport},
@@ -280,7 +280,7 @@ async fn describe(
     let pseudonym = arguments
         .pseudonym_of
         .as_ref()
-        .map(|address| names::operator_subject(Some(tenant), address, connection))
+        .map(|address| command_names::operator_subject(Some(tenant), address, connection))
         .transpose()?;
     let report = TenantKeyReport {
         tenant: tenant.to_owned(),

@@ -11,10 +11,10 @@ use proofline_verifier::{
 };
 use proofline_views::{
     self as views, Connection,
+    command_names::are_new_instances,
     connection::Listing,
     incident::Incident,
     lineage::{Completeness, Window},
-    names::are_new_instances,
     report::admin::UncoveredCredentials,
 };
 use tonic::Code;

@@ -4,7 +4,7 @@
 use anyhow::{Result, ensure};
 use proofline_ledger::RuleSet;
 use proofline_verifier::escape;
-use proofline_views::{Connection, names, report::rules::AddressInRules};
+use proofline_views::{Connection, command_names, report::rules::AddressInRules};
 
 use crate::identity::default_tenant;
 
@@ -21,7 +21,7 @@ pub(super) fn refuse(
     let pseudonym = |address: &str| {
         let connection = connection.filter(|_| !address.starts_with('*'))?;
         let tenant = default_tenant(connection)?;
-        let subject = names::operator_subject(Some(&tenant), address, connection).ok()?;
+        let subject = command_names::operator_subject(Some(&tenant), address, connection).ok()?;
         Some(format!("In tenant {tenant}, write {subject}"))
     };
     let lines = found.iter().map(|AddressInRules { line, address }| {

@@ -82,7 +82,7 @@ pub(super) async fn admit(
                 && let Some(operator) = registration.operator.take()
             {
                 let id = operator.operator_id.clone();
-                *registration = proofline_views::names::operator_registration(
+                *registration = proofline_views::command_names::operator_registration(
                     operator,
                     Some(tenant),
                     connection,

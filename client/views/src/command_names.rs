@@ -1,5 +1,7 @@
 //! Keeps typed addresses out of signed commands.
 
+mod instances;
+
 use anyhow::{Result, bail};
 use proofline_client::has_address;
 use proofline_proto::{
@@ -9,10 +11,13 @@ use proofline_proto::{
 };
 use serde_json::Value;
 
-use super::{
-    candidates, free_text, in_log, instances, is_private, key_list, no_key, recorded, spellings,
+pub use self::instances::are_new_instances;
+use crate::{
+    connection::Connection,
+    names::{
+        self, candidates, free_text, in_log, is_private, key_list, no_key, recorded, spellings,
+    },
 };
-use crate::connection::Connection;
 
 /// The fields of commands that hold an operator's own words.
 const FREE_TEXT: [&str; 7] = [
@@ -44,7 +49,7 @@ pub async fn private_action(mut action: Action, connection: &Connection) -> Resu
             }
         }
         Action::SealSession(seal) => {
-            seal.session_id = super::session(&seal.tenant_id, &seal.session_id, connection)
+            seal.session_id = names::session(&seal.tenant_id, &seal.session_id, connection)
                 .await?
                 .session_id
         }
@@ -63,11 +68,11 @@ pub async fn private_action(mut action: Action, connection: &Connection) -> Resu
             agent_id,
             ..
         }) => {
-            *agent_id = super::agent(tenant_id, agent_id, connection).await?;
+            *agent_id = names::agent(tenant_id, agent_id, connection).await?;
         }
         Action::RegisterCollector(collector) => {
             for id in &mut collector.agents {
-                *id = super::agent(&collector.tenant_id, id, connection).await?;
+                *id = names::agent(&collector.tenant_id, id, connection).await?;
             }
         }
         Action::PinTool(tool) => {
@@ -85,7 +90,7 @@ pub async fn private_action(mut action: Action, connection: &Connection) -> Resu
             )?;
         }
         Action::RegisterAgent(agent) => {
-            agent.agent_id = super::agent(&agent.tenant_id, &agent.agent_id, connection).await?;
+            agent.agent_id = names::agent(&agent.tenant_id, &agent.agent_id, connection).await?;
             for owner in [&mut agent.business_owner, &mut agent.technical_owner]
                 .into_iter()
                 .chain(&mut agent.revocation_paths)
@@ -149,7 +154,7 @@ pub async fn targets(typed: &v1::Target, connection: &Connection) -> Result<Vec<
         // An agent's id may contain a slash itself.
         TargetKind::AgentInstance => match typed.id.rsplit_once('/') {
             Some((agent, instance)) => {
-                let agent = super::agent(tenant, agent, connection).await?;
+                let agent = names::agent(tenant, agent, connection).await?;
                 let newest = current(tenant, Dimension::Credential, instance, connection)?;
 
                 let all = candidates(tenant, Dimension::Credential, instance, connection)?;
