@@ -95,7 +95,11 @@ async fn status_of(mut target: TargetArguments, connection: &Connection) -> Resu
     };
     if found.erased_by == 0 {
         let text = format!("never erased\n{waiting}");
-        return Ok(CommandOutput::new(text, found).with_exit(Exit::Degraded));
+        let exit = match exit {
+            Exit::Done if !connection.is_incomplete() => Exit::Degraded,
+            other => other,
+        };
+        return Ok(CommandOutput::new(text, found).with_exit(exit));
     }
 
     let quotes = quotes_of(request.entry_index, connection).await;
