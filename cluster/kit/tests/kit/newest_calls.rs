@@ -1,11 +1,13 @@
 //! A table of calls with a limit reads only the end of the log, and has the first rows of the whole one.
 
+use std::cell::Cell;
+
 use proofline_cluster::spiffe;
 use proofline_kit::{Kit, expect, inputs::RULES, prelude::*};
 use proofline_testing::quick_or_full;
 use proofline_util::clock::now_unix_ns;
 use proofline_verifier::format_rfc3339;
-use proptest::{collection::vec, prelude::*};
+use proptest::{collection::vec, prelude::*, test_runner::TestRunner};
 use serde_json::{Value, json};
 
 const STEPS: usize = 900;
@@ -49,7 +51,8 @@ fn events(number: usize, [session, tool, age, delay]: [u8; 4]) -> Vec<(usize, Va
     [(number, intent)].into_iter().chain(outcome).collect()
 }
 
-fn check(steps: Vec<[u8; 4]>) {
+/// Returns how many of the limited tables have read less of the log than the whole one.
+fn check(steps: Vec<[u8; 4]>) -> u32 {
     let kit = Kit::start();
     kit.activate(&[&kit.write("rules.cedar", RULES)]);
     let mut all = Vec::from_iter(
@@ -101,14 +104,13 @@ fn check(steps: Vec<[u8; 4]>) {
             );
             assert!(newest["total"].is_null());
             short_reads +=
-                usize::from(newest["summary"]["from_index"] != whole["summary"]["from_index"]);
+                u32::from(newest["summary"]["from_index"] != whole["summary"]["from_index"]);
         }
         assert_eq!(
             table(&format!("{filter} --limit 1 --count"))["total"],
             whole["total"]
         );
     }
-    assert!(short_reads >= 3, "{short_reads}");
 
     // A period that begins between a held call and its repeats, and between an outcome and its intent.
     let whole = table("");
@@ -124,18 +126,26 @@ fn check(steps: Vec<[u8; 4]>) {
             assert!(rows.contains(row), "{row}");
         }
     }
+    short_reads
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: quick_or_full(1, 20),
+#[test]
+fn limited_table_begins_the_whole_one() {
+    let cases = quick_or_full(1, 20);
+    let mut runner = TestRunner::new(ProptestConfig {
+        cases,
         max_shrink_iters: 0,
         failure_persistence: None,
         ..ProptestConfig::default()
-    })]
+    });
 
-    #[test]
-    fn limited_table_begins_the_whole_one(steps in vec(any::<[u8; 4]>(), STEPS)) {
-        check(steps);
-    }
+    let short_reads = Cell::new(0);
+    let passed = runner.run(&vec(any::<[u8; 4]>(), STEPS), |steps| {
+        short_reads.update(|total| total + check(steps));
+        Ok(())
+    });
+    passed.unwrap();
+
+    // Where a history has its late and blocked calls decides which of its reads can be short.
+    assert!(short_reads.get() >= 3 * cases, "{short_reads:?}");
 }

@@ -170,7 +170,11 @@ impl Request {
         match self.answered.filter(|(at_ns, _)| *at_ns < now_ns) {
             _ if is_past(self.withdrawn_ns) => Fate::Withdrawn,
             _ if is_past(self.used_ns) => Fate::Used,
-            Some((_, true)) if is_past(self.ran_ns) => Fate::Used,
+            Some((at_ns, true))
+                if is_past(self.ran_ns.filter(|ran_ns| *ran_ns < at_ns + ANSWER_NS)) =>
+            {
+                Fate::Used
+            }
             Some((_, true)) => Fate::Unused,
             Some((_, false)) => Fate::Refused,
             None if now_ns - self.asked_ns > DAY_NS => Fate::Expired,
