@@ -120,10 +120,16 @@ impl TenantDirectory {
         let has_served = collector.epoch() > Epoch(0);
         let check = privacy.fetch_key_list(&self.signer.name().collector_id);
 
+        // A relay that lacks a key cannot start without the answer, so it does not give up early.
+        let timeout = match privacy.load_keys(&self.tenant_id) {
+            Ok(()) => KEY_CHECK_TIMEOUT,
+            Err(_) => std::time::Duration::MAX,
+        };
+
         if !has_served {
             check.await?;
         } else if let Ok(Err(refused @ PrivacyError::Key(_))) =
-            tokio::time::timeout(KEY_CHECK_TIMEOUT, check).await
+            tokio::time::timeout(timeout, check).await
         {
             return Err(refused);
         }
