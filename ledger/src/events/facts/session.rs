@@ -1,5 +1,6 @@
 //! Facts about a session and its ancestors.
 
+use super::day_counters;
 use super::intents::IntentRecord;
 use crate::state::Tx;
 use proofline_proto::{feature::Feature, v1};
@@ -184,9 +185,11 @@ impl SessionState {
         } else {
             intent.action.amount_minor
         };
-        let counted = permitted.max(increase.before.amount);
-        let excess = increase.after.amount.saturating_sub(counted);
-        self.counts.now.asked = add(self.counts.now.asked, excess);
+        let excess = |it: Quantities| it.amount.saturating_sub(permitted);
+
+        // A success may report less than a timeout before it.
+        let (before, after) = (excess(increase.before), excess(increase.after));
+        self.counts.now.asked = day_counters::moved(self.counts.now.asked, before, after);
     }
 
     /// Returns whether the session or one of its ancestors is tainted by untrusted content.
