@@ -207,13 +207,13 @@ impl Names<'_> {
         session: &str,
         agent: &str,
         instance: &str,
-    ) -> Result<Standing, NameError> {
+    ) -> Result<Restriction, NameError> {
         let agent = match agent {
             "" => self.binding(session, "")?.agent_id,
             named => named.to_owned(),
         };
 
-        let mut strictest = Standing::Free;
+        let mut strictest = Restriction::None;
         for owner in [agent.as_str()].into_iter().chain(product_of(&agent)) {
             let id = format!("{owner}/{instance}");
             strictest = strictest.max(self.standing(session, TargetKind::AgentInstance, id)?);
@@ -222,7 +222,12 @@ impl Names<'_> {
     }
 
     /// The response is cached for one session, so the next sees a release or a new containment.
-    fn standing(&self, session: &str, kind: TargetKind, id: String) -> Result<Standing, NameError> {
+    fn standing(
+        &self,
+        session: &str,
+        kind: TargetKind,
+        id: String,
+    ) -> Result<Restriction, NameError> {
         let target = v1::Target {
             kind: kind.into(),
             id,
@@ -235,10 +240,10 @@ impl Names<'_> {
         })?;
 
         Ok(match (response.target_contained, response.target_held) {
-            (false, false) => Standing::Free,
-            (false, true) => Standing::Held,
-            (true, false) => Standing::Contained,
-            (true, true) => Standing::ContainedAndHeld,
+            (false, false) => Restriction::None,
+            (false, true) => Restriction::Held,
+            (true, false) => Restriction::Contained,
+            (true, true) => Restriction::ContainedAndHeld,
         })
     }
 
@@ -281,8 +286,8 @@ impl Names<'_> {
 
 /// What is in force for one spelling of a target, from the mildest to the strictest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Standing {
-    Free,
+enum Restriction {
+    None,
     Held,
     Contained,
     ContainedAndHeld,
@@ -291,10 +296,10 @@ enum Standing {
 /// Returns an older spelling, if its standing is stricter than that of the current one.
 fn restricted_spelling(
     spellings: &Spellings,
-    standing: impl Fn(&str) -> Result<Standing, NameError>,
+    standing: impl Fn(&str) -> Result<Restriction, NameError>,
 ) -> Result<Option<&str>, NameError> {
     let current = spellings.current();
-    let (mut strictest, mut kept) = (Standing::Free, None);
+    let (mut strictest, mut kept) = (Restriction::None, None);
     for spelling in spellings.all().filter(|spelling| *spelling != current) {
         let found = standing(spelling)?;
         if found > strictest && found > standing(current)? {
