@@ -53,7 +53,9 @@ pub(crate) async fn csv(at: &RequestContext, params: &QueryParams) -> Result<(St
         let name = match table.summary.map(|it| it.completeness()) {
             Some(Completeness::Complete) => "calls-verified.csv",
             Some(Completeness::Incomplete) => "INCOMPLETE-calls.csv",
-            None if table.unserved_logs.is_empty() => "calls-from-one-node.csv",
+            None if table.unserved_logs.is_empty() && !at.connection().is_incomplete() => {
+                "calls-from-one-node.csv"
+            }
             None => "INCOMPLETE-calls-from-one-node.csv",
         };
         (
@@ -81,7 +83,7 @@ pub(crate) async fn csv(at: &RequestContext, params: &QueryParams) -> Result<(St
             .narrow_all(&mut rows);
         calls::check_targets(&mut rows, &at.tenant, PURPOSE, at.connection()).await?;
 
-        let name = if found.coverage.is_complete() {
+        let name = if found.coverage.is_complete() && !at.connection().is_incomplete() {
             "calls-from-index.csv"
         } else {
             "INCOMPLETE-calls.csv"

@@ -151,7 +151,8 @@ impl Loadable<ContainmentIndex> {
                     html! { (message) " No event here names it, so this may stop nobody. Check the spelling." },
                 );
             }
-            return note(Tone::Proven, message);
+            let has_gap = at.connection().is_incomplete();
+            return note(if has_gap { Tone::Open } else { Tone::Proven }, message);
         }
 
         self.show(|known| {

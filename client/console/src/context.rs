@@ -55,6 +55,8 @@ pub(crate) struct RequestContext {
     pub(crate) view: String,
     /// The person whom a display name in the address stands for, once the page has found them.
     pub(crate) named_person: Arc<OnceLock<String>>,
+    /// The reader's, with the gaps of this page alone.
+    pub(crate) connection: Arc<Connection>,
 }
 
 impl RequestContext {
@@ -83,6 +85,7 @@ impl RequestContext {
             flash,
             view: String::new(),
             named_person: Arc::default(),
+            connection: Arc::new(reader.connection.for_new_result()),
         }
     }
 
@@ -104,7 +107,7 @@ impl RequestContext {
     }
 
     pub(crate) fn connection(&self) -> &Connection {
-        &self.reader.connection
+        &self.connection
     }
 
     pub(crate) async fn roles(&self) -> Result<ProfileRoles> {

@@ -197,6 +197,11 @@ pub(crate) fn page(at: &RequestContext, page: &PageContent, status: &ViewStatus)
                         },
                     ))
                 }
+                @if let Some(gap) = at.connection().gap() {
+                    div role="alert" data-key="gap" {
+                        (html::note(Tone::Open, html! { strong { "Incomplete: " } (text(gap)) }))
+                    }
+                }
                 @if let Some(problem) = &status.problem {
                     (problem)
                 } @else {

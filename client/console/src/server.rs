@@ -198,6 +198,7 @@ async fn page(site: Site, uri: Uri) -> Response {
         None => (site.session.keep(open(at.clone())), FIRST_VIEW_AFTER),
     };
     at.view.clone_from(&view.visit.view);
+    at.connection = Arc::clone(&view.visit.connection);
 
     // After the timeout the page is sent as far as it has loaded.
     drop(

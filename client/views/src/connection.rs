@@ -6,10 +6,7 @@ mod last_node;
 
 use std::{
     path::{Path, PathBuf},
-    sync::{
-        Arc, Once,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Once, OnceLock},
     time::{Duration, Instant, SystemTime},
 };
 
@@ -44,7 +41,7 @@ pub struct Connection {
     pub tenant_keys: TenantKeys,
     held: HeldCheckpoints,
     followed: Arc<FollowedPolicy>,
-    is_incomplete: Arc<AtomicBool>,
+    gap: Arc<OnceLock<String>>,
     warned: Arc<Once>,
     policy_warned: Arc<Once>,
     warn: fn(&str),
@@ -133,7 +130,7 @@ impl Connection {
             tenant_keys,
             held: held_beside(&path, held),
             followed,
-            is_incomplete: Arc::default(),
+            gap: Arc::default(),
             warned: Arc::new(Once::new()),
             policy_warned: Arc::new(Once::new()),
             warn,
@@ -143,7 +140,20 @@ impl Connection {
 
     /// Returns whether something that was read or done through this connection may be incomplete.
     pub fn is_incomplete(&self) -> bool {
-        self.is_incomplete.load(Ordering::Relaxed)
+        self.gap().is_some()
+    }
+
+    /// Returns the first cause of that.
+    pub fn gap(&self) -> Option<&str> {
+        self.gap.get().map(String::as_str)
+    }
+
+    /// Returns the same connection for another result, which has no [`Self::gap`] yet.
+    pub fn for_new_result(&self) -> Self {
+        Self {
+            gap: Arc::default(),
+            ..self.clone()
+        }
     }
 
     /// Records that a result goes on without an ended log. Returns `true`, for the readers that ask
@@ -156,8 +166,8 @@ impl Connection {
     }
 
     /// Records that a result may be incomplete. The first cause is shown as a warning.
-    pub(crate) fn mark_incomplete(&self, cause: &str) {
-        if !self.is_incomplete.swap(true, Ordering::Relaxed) {
+    pub fn mark_incomplete(&self, cause: &str) {
+        if self.gap.set(cause.to_owned()).is_ok() {
             self.warn(&format!("INCOMPLETE: {cause}"));
         }
     }

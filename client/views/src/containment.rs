@@ -6,6 +6,7 @@ mod effect;
 mod index;
 mod list;
 mod outlets;
+mod pseudonyms;
 mod state;
 
 pub(crate) use self::list::history;
@@ -19,5 +20,6 @@ pub use self::{
         Containment, ContainmentChange, ContainmentList, accounts, find, find_on_any_node, list,
     },
     outlets::{NotificationState, OutletNotification, notifications},
+    pseudonyms::check_pseudonyms,
     state::ContainmentState,
 };

@@ -243,7 +243,8 @@ pub(crate) async fn trace_reading(
             .gap
             .or_else(|| cut.gap(&result.summary.question))
             .or_else(|| restore_gap(&result.segments, connection))
-            .or(rejected),
+            .or(rejected)
+            .or_else(|| connection.gap().map(str::to_owned)),
         other_issuers,
         ..result
     })

@@ -25,7 +25,7 @@ pub use self::{
     key_list::{had_several_sets, key_list, lacking_keys},
     resolve::{MatchMode, ResolvedName, resolve, split_person},
 };
-use crate::connection::Connection;
+use crate::{connection::Connection, error::could_not_check};
 
 /// Returns the ways in which the log may have a name: the current one first, and the clear one only
 /// if an entry has it.
@@ -54,21 +54,25 @@ pub async fn spellings(
         if !is_in_log {
             return Err(missing.into());
         }
-
-        // From apply version 7, the list of keys has said whether there are pseudonyms.
-        let gap = format!("this covers only the entries that have the name in clear; {missing}");
-        let version = connection.apply_version().await;
-        if version.is_ok_and(|it| Feature::PseudonymKeys.is_in(it)) {
-            connection.warn(&format!("warning: {gap}"));
-        } else {
-            connection.mark_incomplete(&gap);
-        }
+        report_missing_key(&missing, connection).await;
     }
 
     Ok(candidates
         .into_iter()
         .chain(is_in_log.then(|| typed.to_owned()))
         .collect())
+}
+
+async fn report_missing_key(missing: &PrivacyError, connection: &Connection) {
+    let gap = format!("this covers only the entries that have the name in clear; {missing}");
+
+    // From apply version 7, the list of keys has said whether there are pseudonyms.
+    let version = connection.apply_version().await;
+    if version.is_ok_and(|it| Feature::PseudonymKeys.is_in(it)) {
+        connection.warn(&format!("warning: {gap}"));
+    } else {
+        connection.mark_incomplete(&gap);
+    }
 }
 
 /// Returns the spellings of a name that entries have, or else the current one.
@@ -230,10 +234,7 @@ pub async fn session_filter(
         key_list::check(tenant, connection).await?;
         let keys = connection.tenant_keys.pseudonym_keys(tenant)?;
         if keys.is_empty() {
-            connection.warn(&format!(
-                "warning: this lists only sessions that have the name in clear; {}",
-                no_key(tenant, connection)?
-            ));
+            report_missing_key(&no_key(tenant, connection)?, connection).await;
         }
 
         let spellings = Spellings::for_id(&Redactor::default(), &keys, typed);
@@ -259,8 +260,8 @@ pub async fn session_filter(
         .into_iter();
     filter.resource = resources.next().unwrap_or_default();
     if resources.next().is_some() {
-        connection.warn(
-            "warning: older entries spell this resource differently, and are not listed; \
+        connection.mark_incomplete(
+            "older entries spell this resource differently, and are not listed; \
              `proofline lineage --resource` has all",
         );
     }
@@ -393,14 +394,18 @@ pub(crate) async fn in_log(
             .filter(|(_, count)| count.entries > 0)
             .map(|(name, _)| name)
             .collect(),
-        // Signing also works offline, and without a role that reads.
         Err(error) => {
-            connection.warn(&format!(
-                "warning: cannot check whether older entries spell the name differently: {error}"
-            ));
+            mark_unsearched(&error, connection);
             Vec::new()
         }
     }
+}
+
+/// Records that older spellings are unknown. It is no error, because signing also works offline, and
+/// without a role that reads.
+pub(crate) fn mark_unsearched(error: &anyhow::Error, connection: &Connection) {
+    let question = "whether older entries spell the name differently";
+    connection.mark_incomplete(&could_not_check(question, error));
 }
 
 /// Returns the error that says where a tenant's pseudonym key belongs.

@@ -266,13 +266,14 @@ pub(super) async fn cover_older_spellings(
     let mut targets = command_names::targets(typed, connection).await?.into_iter();
     let current = targets.next().unwrap_or_else(|| typed.clone());
     for older in targets {
-        let id = escape(&older.id);
         if signing.sign_to.is_some() {
-            errln!(
-                "warning: older entries spell it {id}, which a command file cannot cover too: \
-                 repeat this without --sign-to"
-            );
+            connection.mark_incomplete(&format!(
+                "older entries spell it {}, which a command file cannot cover too: repeat this \
+                 without --sign-to",
+                older.id
+            ));
         } else {
+            let id = escape(&older.id);
             match sign_and_submit(action(older), signing, connection).await {
                 Err(error) if refused_as(&error) == Some(Reason::AlreadyContained) => {
                     errln!("as {id}, in older entries: contained already");

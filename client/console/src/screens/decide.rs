@@ -129,10 +129,6 @@ impl Screen for DecideScreen {
             .await?;
             view.refuse_unknown_name(&name).await?;
             view.update(|screen| screen.notes.extend(name.note.clone()));
-            if proofline_client::has_address(&target.id) {
-                let lacking = views::names::lacking_keys(&view.tenant, view.connection()).await?;
-                view.update(|screen| screen.notes.extend(lacking));
-            }
             target.id = name.into_key()?;
 
             // New events carry the first spelling.

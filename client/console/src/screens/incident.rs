@@ -382,6 +382,9 @@ async fn later_outcomes(view: &View<IncidentScreen>) {
 
     for (id, mut effect) in known {
         effect.read_later_outcomes(view.connection()).await;
+        let pseudonyms =
+            views::containment::check_pseudonyms(&effect.containment, view.connection());
+        Box::pin(pseudonyms).await;
         view.update(|screen| {
             if let Some(Loadable::Ready(shown)) = screen.effects.get_mut(&id) {
                 shown.value = effect;

@@ -9,6 +9,7 @@ use proofline_verifier::internal::walk_of_subjects;
 use crate::{
     connection::Connection,
     lineage::{self, Completeness},
+    names,
 };
 
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -18,6 +19,8 @@ pub async fn are_new_instances(instances: &[v1::Target], connection: &Connection
     let mut walk = walk_of_subjects(instances).context("an instance has a walk")?;
     walk.question.get_or_insert_default().depth = 1;
 
+    // An earlier gap says nothing about this search.
+    let connection = &connection.for_new_result();
     let mut is_found = false;
     let purpose = "the sessions of a contained instance".to_owned();
     let lookup = lineage::trace(walk, purpose, connection, |page| {
@@ -51,11 +54,8 @@ pub(super) async fn in_log(
         match are_new_instances(std::slice::from_ref(&instance), connection).await {
             Ok(true) => (),
             Ok(false) => found.push(instance.id),
-            // Signing also works offline, and without a role that reads.
             Err(error) => {
-                connection.warn(&format!(
-                    "warning: cannot check whether older entries spell the name differently: {error}"
-                ));
+                names::mark_unsearched(&error, connection);
                 break;
             }
         }

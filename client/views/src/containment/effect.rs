@@ -15,7 +15,10 @@ use proofline_verifier::{
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::list::{Containment, history};
+use super::{
+    list::{Containment, history},
+    pseudonyms::check_pseudonyms,
+};
 use crate::{
     basis::WithBasis,
     connection::Connection,
@@ -138,6 +141,7 @@ impl EffectReport {
             .await?;
         effect.read_later_outcomes(connection).await;
         effect.check_targets(tenant, connection).await?;
+        Box::pin(check_pseudonyms(&effect.containment, connection)).await;
 
         // The import of an earlier access did not follow the containment.
         let began_ns = effect.containment.began_unix_ns;

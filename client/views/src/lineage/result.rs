@@ -17,7 +17,7 @@ pub struct QueryResult {
     pub summary: AnswerSummary,
     /// Empty while the ledger has one log.
     pub segments: Vec<LogSegment>,
-    /// Where the walk was cut, or which entries list only some of their resources.
+    /// Why entries may be missing, such as where the walk was cut.
     pub gap: Option<String>,
     /// Where the chosen depth stopped the walk.
     pub depth_note: Option<String>,

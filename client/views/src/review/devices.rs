@@ -104,10 +104,7 @@ pub async fn devices(
         let query = window.query(vec![key], LineageDirection::Down, 1);
         let (entries, result) = lineage::entries_of_query(query, &window, connection).await?;
         if result.completeness() != Completeness::Complete {
-            connection.warn(&format!(
-                "warning: devices may be missing: {}",
-                result.detail()
-            ));
+            connection.mark_incomplete(&format!("devices may be missing: {}", result.detail()));
         }
         basis = Some(result.basis());
 
