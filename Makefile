@@ -76,14 +76,11 @@ build-all: setup
 	cargo build $(PROGRAMS) --bin proofline-docs --examples --tests $(TIMINGS)
 	cargo build $(PROGRAMS) $(E2E) --test released $(TIMINGS)
 
-e2e: e2e-clusters e2e-slow python-relay python-collector sign-in browser ## run the tests with processes, disks and a browser
+e2e: e2e-clusters python-relay python-collector sign-in browser ## run the tests with processes, disks and a browser
 
 e2e-clusters: build-e2e
 	.ci/test.sh $(E2E) -- --test-threads 1 serial::
 	.ci/test.sh $(E2E) -- --test-threads 3 --skip serial:: --skip faults::
-
-e2e-slow: build-tests
-	.ci/test.sh --tests -- --test-threads 3 slow::
 
 fmt: #- check the formatting
 	cargo fmt --all --check

@@ -37,5 +37,5 @@ stages docs-check test
 finish
 
 begin python-relay python-collector go sign-in browser
-stages e2e-clusters e2e-slow released
+stages e2e-clusters released
 finish

@@ -1,3 +1,3 @@
-//! Tests that take long, which `make e2e` runs.
+//! Tests that take long, which the suite `slow` runs.
 
 pub(crate) mod raft_suite;

@@ -1,4 +1,4 @@
-//! Tests that take long, which `make e2e` runs.
+//! Tests that take long, which the suite `slow` runs.
 
 pub(crate) mod audit;
 pub(crate) mod extreme_values;

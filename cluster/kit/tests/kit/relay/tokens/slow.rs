@@ -1,4 +1,4 @@
-//! Tests that take long, which `make e2e` runs.
+//! Tests that take long, which the suite `slow` runs.
 
 pub(crate) mod keys;
 pub(crate) mod retries;
