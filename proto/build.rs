@@ -12,23 +12,25 @@ use std::{env, error::Error, path::PathBuf};
 // For their features: see the manifest.
 use {cc as _, unicode_xid as _};
 
-use prost_types::{DescriptorProto, EnumDescriptorProto, field_descriptor_proto::Type};
+use prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, field_descriptor_proto::Type,
+};
 
-/// Fields that mean the same in every command that has them: name, type, and how one is borrowed.
-const SHARED_FIELDS: [(&str, &str, &str); 7] = [
-    ("tenant_id", "str", "Some(field)"),
-    ("session_id", "str", "Some(field)"),
-    ("agent_id", "str", "Some(field)"),
-    ("collector_id", "str", "Some(field)"),
-    ("server_id", "str", "Some(field)"),
-    ("tool_name", "str", "Some(field)"),
-    ("target", "crate::v1::Target", "field.as_ref()"),
+/// Fields that mean the same in every command that has them: name and borrowed type.
+const SHARED_FIELDS: [(&str, &str); 7] = [
+    ("tenant_id", "str"),
+    ("session_id", "str"),
+    ("agent_id", "str"),
+    ("collector_id", "str"),
+    ("server_id", "str"),
+    ("tool_name", "str"),
+    ("target", "crate::v1::Target"),
 ];
 
 /// A member of the message `Command`, which is named after its own message.
 struct Command<'a> {
     name: &'a str,
-    fields: Vec<&'a str>,
+    fields: &'a [FieldDescriptorProto],
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -75,7 +77,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let of = message(&messages, canonical::type_name(member))?;
         commands.push(Command {
             name: of.name(),
-            fields: of.field.iter().map(|it| it.name()).collect(),
+            fields: &of.field,
         });
     }
     std::fs::write(
@@ -171,20 +173,23 @@ fn dispatch(commands: &[Command<'_>]) -> String {
 }
 
 fn accessors(commands: &[Command<'_>]) -> String {
-    let methods = SHARED_FIELDS.map(|(field, kind, borrowed)| {
-        let having = commands.iter().filter(|it| it.fields.contains(&field));
-        let patterns: Vec<_> = having
-            .map(|it| {
-                format!(
-                    "Self::{0}(crate::v1::{0} {{ {field}: field, .. }})",
-                    it.name
-                )
-            })
-            .collect();
+    let methods = SHARED_FIELDS.map(|(name, kind)| {
+        let arms = commands.iter().filter_map(|command| {
+            let field = command.fields.iter().find(|field| field.name() == name)?;
+            let borrowed = match field.r#type() {
+                Type::Message => "as_ref()",
+                _ if field.proto3_optional() => "as_deref()",
+                _ => "as_str().into()",
+            };
+            Some(format!(
+                "Self::{}(it) => it.{name}.{borrowed},\n",
+                command.name
+            ))
+        });
         format!(
-            "/// Returns the field `{field}`, if the command's own message has it.
-            pub fn {field}(&self) -> Option<&{kind}> {{ match self {{ {} => {borrowed}, _ => None }} }}\n",
-            patterns.join("\n| ")
+            "/// Returns the field `{name}`, if the command's own message has it.
+            pub fn {name}(&self) -> Option<&{kind}> {{ match self {{ {} _ => None }} }}\n",
+            arms.collect::<String>()
         )
     });
     format!(

@@ -108,7 +108,7 @@ pub const RULE_BYTES_MAX: usize = 4_096;
 /// Deepest nesting of the conditions of a rule.
 pub const RULE_DEPTH_MAX: usize = 32;
 /// The highest apply version that this build supports. It supports all earlier ones.
-pub const APPLY_VERSION: u32 = 7;
+pub const APPLY_VERSION: u32 = 8;
 /// The highest frozen apply version. Later ones are drafts, for development clusters only.
 pub const APPLY_VERSION_FINAL: u32 = 7;
 /// Longest URL of an outlet, in bytes.

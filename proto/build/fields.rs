@@ -86,6 +86,7 @@ fn step(message: &DescriptorProto, field: &FieldDescriptorProto) -> String {
 
     let choice = field
         .oneof_index
+        .filter(|_| !field.proto3_optional())
         .and_then(|position| message.oneof_decl.get(usize::try_from(position).ok()?));
     match choice {
         Some(choice) => format!(
@@ -95,7 +96,10 @@ fn step(message: &DescriptorProto, field: &FieldDescriptorProto) -> String {
             camel(name),
             choice.name()
         ),
-        None if field.label() == Label::Repeated || field.r#type() == Type::Message => {
+        None if field.label() == Label::Repeated
+            || field.r#type() == Type::Message
+            || field.proto3_optional() =>
+        {
             format!("for value in self.r#{name}.iter() {{ {add} }}\n")
         }
         None => format!(

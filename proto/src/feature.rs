@@ -238,6 +238,14 @@ features! {
         /// An outcome can pack further accesses, and a cut names the scheme of what it leaves out.
         WholeLists,
     }
+    8 => {
+        /// A tool map can name the arguments in which a dispatcher gets its inner call.
+        DispatcherMaps,
+        /// A successor log inherits the entry that activated the rules, with its proof.
+        InheritedActivation,
+        /// A passkey is enrolled and revoked in each tenant by an entry of that tenant.
+        TenantPasskeys,
+    }
 }
 
 impl Feature {

@@ -31,7 +31,7 @@ const (
 	responseBytesMax = 64 << 20
 
 	// The nodes show it to operators, with the newest apply version that this release knows.
-	userAgent = "proofline-go/0.7.0 (apply 7)"
+	userAgent = "proofline-go/0.8.0-dev (apply 8)"
 )
 
 var (

@@ -89,7 +89,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: join
-          image: registry.example/proofline:0.7.0
+          image: registry.example/proofline:0.8.0-dev
           command: [sh, /etc/proofline-relay/wait.sh]
           workingDir: /var/lib/proofline-relay
           env:
@@ -109,7 +109,7 @@ spec:
         # A sidecar: it starts before the agent, and stops after it.
         - name: relay
           restartPolicy: Always
-          image: registry.example/proofline:0.7.0
+          image: registry.example/proofline:0.8.0-dev
           command: [sh, /etc/proofline-relay/run.sh]
           workingDir: /var/lib/proofline-relay
           terminationMessagePolicy: FallbackToLogsOnError

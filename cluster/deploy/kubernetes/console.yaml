@@ -75,7 +75,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: join
-          image: registry.example/proofline:0.7.0
+          image: registry.example/proofline:0.8.0-dev
           command: [sh, /etc/proofline-console/wait.sh]
           workingDir: /var/lib/proofline-console
           env:
@@ -94,7 +94,7 @@ spec:
               drop: [ALL]
       containers:
         - name: console
-          image: registry.example/proofline:0.7.0
+          image: registry.example/proofline:0.8.0-dev
           command: [proofline, console, --shared, /etc/proofline-console/console.toml]
           workingDir: /var/lib/proofline-console
           terminationMessagePolicy: FallbackToLogsOnError

@@ -99,7 +99,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: join
-          image: registry.example/proofline:0.7.0
+          image: registry.example/proofline:0.8.0-dev
           command: [sh, /etc/proofline/wait.sh]
           workingDir: /var/lib/proofline
           env:
@@ -129,7 +129,7 @@ spec:
               drop: [ALL]
       containers:
         - name: node
-          image: registry.example/proofline:0.7.0
+          image: registry.example/proofline:0.8.0-dev
           # Some container runtimes allow only 1,024 open files until a process asks for more.
           command: [prlimit, --nofile=16384, proofline-node]
           args: [run, --config, /var/lib/proofline/node/running.toml]

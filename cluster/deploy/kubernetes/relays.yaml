@@ -110,7 +110,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: join
-          image: registry.example/proofline:0.7.0
+          image: registry.example/proofline:0.8.0-dev
           command: [sh, /etc/proofline-relay/wait.sh]
           workingDir: /var/lib/proofline-relay
           env:
@@ -129,7 +129,7 @@ spec:
               drop: [ALL]
       containers:
         - name: relay
-          image: registry.example/proofline:0.7.0
+          image: registry.example/proofline:0.8.0-dev
           command: [sh, /etc/proofline-relay/run.sh]
           workingDir: /var/lib/proofline-relay
           terminationMessagePolicy: FallbackToLogsOnError

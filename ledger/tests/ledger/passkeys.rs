@@ -60,6 +60,7 @@ impl Device {
             .to_vec();
         v1::RegisterPasskey {
             operator_id: self.operator.clone(),
+            tenant_id: None,
             passkey: Some(v1::Passkey {
                 credential_id: self.credential_id(),
                 public_key,
@@ -653,6 +654,7 @@ fn lost_device_is_revoked_alone() {
         operator_id: "dana".to_owned(),
         credential_id: phone.credential_id(),
         reason: "lost".to_owned(),
+        tenant_id: None,
     };
     world
         .command(&[ALICE, BOB], Action::RevokePasskey(lost.clone()))
@@ -846,6 +848,7 @@ fn recovery_repeats_lost_passkey_changes() {
         operator_id: "dana".to_owned(),
         credential_id: phone.credential_id(),
         reason: "lost".to_owned(),
+        tenant_id: None,
     };
     let changes = [
         Action::RegisterPasskey(laptop.enrolment("u-dana")),

@@ -36,6 +36,7 @@ fn enrolment(credential_id: [u8; 16], tenant: &str) -> Action {
         .to_vec();
     Action::RegisterPasskey(v1::RegisterPasskey {
         operator_id: "dana".to_owned(),
+        tenant_id: None,
         passkey: Some(v1::Passkey {
             credential_id: credential_id.to_vec(),
             public_key,
@@ -200,6 +201,7 @@ pub(super) fn vectors() -> Vec<Vector> {
             operator_id: "dana".to_owned(),
             credential_id: id.to_vec(),
             reason: "lost".to_owned(),
+            tenant_id: None,
         })
     };
     let all_tenants = Some(v1::Target {

@@ -191,6 +191,7 @@ pub(super) async fn run(
                         operator_id: id,
                         passkey: Some(passkey),
                         tenants,
+                        tenant_id: None,
                     })
                 }
                 None => {
@@ -255,6 +256,7 @@ pub(super) async fn run(
                 operator_id: id,
                 credential_id: found.credential_id.clone(),
                 reason,
+                tenant_id: None,
             };
             submit(Action::RevokePasskey(revocation), &signing, connection).await
         }

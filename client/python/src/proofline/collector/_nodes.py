@@ -26,7 +26,7 @@ from ._profile import Endpoint, Profile, Tls, read_profile
 _log = logging.getLogger("proofline.collector")
 
 # The nodes show it to operators, with the newest apply version that this release knows.
-_USER_AGENT = "proofline-python/0.7.0 (apply 7)"
+_USER_AGENT = "proofline-python/0.8.0-dev (apply 8)"
 # How often the certificate is checked, and how often once a node calls it expired.
 _RENEWAL_INTERVAL_S = 300.0
 _EXPIRED_INTERVAL_S = 1.0
