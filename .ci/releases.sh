@@ -12,7 +12,7 @@ releases="$(realpath "$1")"
 checkout="$(cd "$(dirname "$0")/.." && pwd)"
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$checkout/target}"
 unset PROOFLINE_COMMIT PROOFLINE_VERSION
-commit=1c7f8395
+commit=b5f06132
 folder="$releases/$commit"
 programs=(proofline proofline-{node,cluster,verify,witness,relay,guard})
 

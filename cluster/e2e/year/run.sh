@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# year.py lets a ledger of release 0.6.0 live through an upgrade and a year, under a clock that only its processes see. later.py shows
+# year.py lets a ledger of release 0.7.0 live through an upgrade and a year, under a clock that only its processes see. later.py shows
 # today's readers the log of a later release. logs.py measures ten ended logs.
 #
 #   run.sh PROGRAMS SCRIPT [RELEASES]    today's programs; for year.py, what .ci/releases.sh has built
@@ -10,7 +10,7 @@ work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
 PATH="$("$root/.ci/go-tools.sh"):$PATH"
 
-[ $# -lt 3 ] || tar --extract --file "$3/1c7f8395/programs.tar.zst" --directory "$work"
+[ $# -lt 3 ] || tar --extract --file "$3/b5f06132/programs.tar.zst" --directory "$work"
 cc -O -shared -fPIC -o "$work/clock.so" "$here/clock.c"
 
 clock="$(go env GOROOT)/src/time/time.go"

@@ -39,7 +39,7 @@ client_listen = "127.0.0.1:{port}"
 nodes = [{nodes}]
 client_tls = {{ certificate = "cold.tls.pem", key = "cold.tls-key.pem", roots = "clients-root.pem" }}
 """
-RAISE = "cluster upgrade --reason release --yes"
+RAISE = "cluster upgrade --to 8 --draft --reason release --yes"
 PRODUCTS = {"go": "proofline-go/", "python": "proofline-python/"}
 
 
@@ -63,7 +63,7 @@ class Year(Site):
         self.renewed_until[name] = self.expiry(name)
 
     def found(self):
-        """Release 0.6.0 founds the ledger."""
+        """Release 0.7.0 founds the ledger."""
         people, nodes = ["alice", "bob", "carol"], ["node-1", "node-2", "node-3"]
         self.releases = dict.fromkeys([*people, *nodes, "old-relay", "backup"], OLD)
         for who in people:
@@ -401,7 +401,7 @@ class Year(Site):
             assert shown in (before.get(who, shown), self.expiry(who)), row
             assert who in self.idle or shown > self.now(), row
             if who in self.releases:
-                assert row["release"] == "proofline/0.6.0", row
+                assert row["release"] == "proofline/0.7.0", row
             else:
                 assert row["release"].startswith(PRODUCTS.get(who, "proofline/")), row
 

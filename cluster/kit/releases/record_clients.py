@@ -202,6 +202,7 @@ def leave_journals() -> None:
 
     if (RELEASE / "client/go/collector").exists():
         os.environ["PROOFLINE_DRIVER"] = driver = str(ROOT / "driver")
+        os.environ["PROOFLINE_GUARD"] = str(HOME / "proofline-guard")
         build = ["go", "build", "-o", driver, "./internal/driver"]
         subprocess.run(build, cwd=RELEASE / "client/go", check=True)
         journals = str(ROOT / "journals")

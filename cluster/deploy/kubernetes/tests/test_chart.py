@@ -22,7 +22,7 @@ from people import People
 SOURCES = Path(__file__).parents[1]
 PAGE = "docs/operating/install-with-helm.md"
 # The newest release.
-RELEASED = "1c7f8395"
+RELEASED = "b5f06132"
 NODES = [f"ledger/proofline-{n}" for n in (1, 2, 3)]
 RELAYS = [f"ledger/proofline-relay-{n}" for n in (0, 1)]
 CONSOLE = "ledger/proofline-console-0"
@@ -418,9 +418,10 @@ def test_ledger_is_restored_after_all_volumes_are_lost(site, cluster, people, re
 def test_released_chart_upgrades_with_its_values(site: Site, cluster: Cluster) -> None:
     """`--reuse-values` also keeps the released defaults, so every newer value is absent."""
     site.run(f"mkdir released; git -C {page.CHECKOUT} archive {RELEASED} cluster/deploy | tar --extract --directory released")
-    values = f"backup.address=s3://backups,image.tag={cluster.tag},nodes.resources.requests.cpu=10m,nodes.resources.requests.memory=64Mi"
+    values = f"backup.address=s3://backups,backup.withoutPayloads=true,image.tag={cluster.tag}"
+    values += ",nodes.resources.requests.cpu=10m,nodes.resources.requests.memory=64Mi"
     site.run(f"helm -n old install old released/cluster/deploy/kubernetes/chart --create-namespace --set {values}")
-    site.run("helm -n old upgrade old ./chart --reuse-values --set backup.withoutPayloads=true")
+    site.run("helm -n old upgrade old ./chart --reuse-values")
     site.people.delete_pods(*(f"old/old-{n}" for n in (1, 2, 3)))
 
     def refusals() -> list[str]:

@@ -185,6 +185,7 @@ async fn feed_and_backup_continue_and_restore_works(version: Version) {
     );
 
     let damaged: &[&str] = match version {
+        Version::V0_7 => &["segments/0/000000000000-a77142f247323a1b", "genesis.bin"],
         Version::V0_6 => &["segments/0/000000000000-2c91c5d01d481d6c", "genesis.bin"],
         Version::V0_5 => &["segments/0/000000000000-330d6a7fed8c2ae8", "genesis.bin"],
         Version::V0_4 => &["segments/0/000000000000-afc922f89cf28f18", "genesis.bin"],

@@ -87,14 +87,7 @@ fn api_has_no_breaking_changes() {
         .iter()
         .filter(|(name, what)| !name.starts_with("proofline.peer.") && new.get(*name) != Some(what))
         .collect();
-
-    // The changelog names these.
-    let removed = ["blocked_calls_of", "reach_of"]
-        .map(|it| format!("proofline.v1.ReadTenantRecordRequest.{it}"));
-    assert!(
-        changed.iter().map(|(name, _)| *name).eq(&removed),
-        "gone or changed: {changed:#?}"
-    );
+    assert!(changed.is_empty(), "gone or changed: {changed:#?}");
 }
 
 /// The words of a usage line that must be given: those outside of brackets, each with its
@@ -152,11 +145,6 @@ fn released_flags_work_and_none_became_required() {
             .lines()
             .find_map(|line| line.strip_prefix("Usage: "))
             .unwrap_or_else(|| panic!("{words}: no usage"));
-        // It was optional only beside a hidden `--session`.
-        let usage = &usage.replace(
-            "blast-radius [OPTIONS] --tenant <TENANT> [SESSION]",
-            "blast-radius [OPTIONS] --tenant <TENANT> <SESSION>",
-        );
         let was_given = |accepted: &Vec<String>| {
             required(usage)
                 .iter()

@@ -35,7 +35,7 @@ fn files(version: Version) -> &'static [(&'static str, &'static str, bool)] {
             ("two-logs.evidence.zip", "policy.txt", true),
             ("year.audit.zip", "policy.txt", true),
         ],
-        Version::V0_5 | Version::V0_6 => &[
+        Version::V0_5 | Version::V0_6 | Version::V0_7 => &[
             ("run-42.evidence.zip", "policy.txt", true),
             ("run-42.evidence.zip", "policy-log-0.txt", true),
             ("two-logs.evidence.zip", "policy.txt", true),

@@ -24,7 +24,8 @@ macro_rules! for_each_release {
     (@since 0.3 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.4 [$($rows)* (v0_3 V0_3)] $($rest)*); };
     (@since 0.4 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.5 [$($rows)* (v0_4 V0_4)] $($rest)*); };
     (@since 0.5 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.6 [$($rows)* (v0_5 V0_5)] $($rest)*); };
-    (@since 0.6 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@tier [$($rows)*] (v0_6 V0_6) $($rest)*); };
+    (@since 0.6 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@since 0.7 [$($rows)* (v0_6 V0_6)] $($rest)*); };
+    (@since 0.7 [$($rows:tt)*] $($rest:tt)*) => { for_each_release!(@tier [$($rows)*] (v0_7 V0_7) $($rest)*); };
     (@tier $earlier:tt $newest:tt $mode:tt async $test:ident) => { for_each_release!(@module $earlier $newest $mode $test async); };
     (@tier $earlier:tt $newest:tt $mode:tt $test:ident) => { for_each_release!(@module $earlier $newest $mode $test blocking); };
     (@module [$($earlier:tt)*] $newest:tt [] $test:ident $kind:ident) => {
@@ -75,6 +76,7 @@ mod rules;
 mod stored;
 mod turns;
 mod upgrade;
+mod waiting;
 
 use std::{
     fs,
@@ -115,19 +117,21 @@ pub(crate) enum Version {
     V0_4,
     V0_5,
     V0_6,
+    V0_7,
 }
 
 /// The release whose programs must work with today's.
-pub(crate) const NEWEST: Version = Version::V0_6;
+pub(crate) const NEWEST: Version = Version::V0_7;
 
 impl Version {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::V0_1,
         Self::V0_2,
         Self::V0_3,
         Self::V0_4,
         Self::V0_5,
         Self::V0_6,
+        Self::V0_7,
     ];
 
     fn folder(self) -> PathBuf {
@@ -140,6 +144,7 @@ impl Version {
             Self::V0_4 => "d6e51258",
             Self::V0_5 => "f4bacbc3",
             Self::V0_6 => "1c7f8395",
+            Self::V0_7 => "b5f06132",
         };
         Path::new(&directory).join(folder)
     }
@@ -160,6 +165,7 @@ impl Version {
             Self::V0_4 => 4,
             Self::V0_5 => 5,
             Self::V0_6 => 6,
+            Self::V0_7 => 7,
         }
     }
 

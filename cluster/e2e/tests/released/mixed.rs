@@ -357,7 +357,6 @@ async fn old_witness_cosigns_for_new_nodes() {
     mixed.cluster.stop_all().await.unwrap();
 }
 
-/// Its responses do not name its directory, so today's leader asks for that before it counts them.
 #[tokio::test(flavor = "multi_thread")]
 async fn released_node_that_lost_its_disk_at_once_cannot_return() {
     let release = NEWEST.unpack(&[]);

@@ -129,12 +129,10 @@ fn released_python_tests_still_pass() {
     fs::remove_dir_all(release.path("client/python/src")).unwrap();
     link_vectors_and_contract(&release);
 
-    // The collector's tests have a stand-in for the ledger, which lacks calls that every node serves.
+    // The collector's tests take long, and are today's too.
     succeed(
         python(&PYTHON_TOOLS.join("pytest"), &in_checkout("client/python"))
             .args(["-q", "--ignore=tests/collector"])
-            // That test simulates a relay before 0.4.0.
-            .args(["-k", "not test_older_relay_gets_digest"])
             .current_dir(release.path("client/python")),
     );
 }
@@ -150,29 +148,6 @@ fn released_typescript_tests_still_pass() {
             .arg(in_checkout("client/typescript/src"))
             .arg(&package),
     );
-
-    // A tool that cannot be guarded now fails instead of warning. This is the changelog's step.
-    let test = package.join("tests/ai.test.ts");
-    let upgraded = fs::read_to_string(&test)
-        .unwrap()
-        .replace(
-            "guardTools(of, {",
-            "guardTools(of, { unguarded: ['elsewhere'],",
-        )
-        .replace(
-            "test(\"a tool that cannot be guarded",
-            "test.skip(\"a tool that cannot be guarded",
-        );
-    fs::write(test, upgraded).unwrap();
-
-    // That test simulates a relay before 0.4.0.
-    let test = package.join("tests/encoding.test.ts");
-    let text = fs::read_to_string(&test).unwrap();
-    fs::write(
-        test,
-        text.replace("test(\"an older relay", "test.skip(\"an older relay"),
-    )
-    .unwrap();
 
     tsc(&package, &[]);
     succeed(

@@ -367,7 +367,7 @@ fn assert_feed_works(mixed: &Mixed) {
     assert!(feed.contains("code-rewrites"), "{feed}");
 }
 
-/// On the exports of both releases, but on no audit pack of today's.
+/// On the exports of both releases.
 fn assert_verifier_works(mixed: &Mixed) {
     run_released(mixed, "cluster trust-policy --out both-logs.policy");
     let verify = |file: &str| {
@@ -380,12 +380,10 @@ fn assert_verifier_works(mixed: &Mixed) {
             "evidence export --window --from 0",
             "evidence export --session work --payloads",
             "evidence prove --session work --dated",
+            "audit --from 0 --calls --sample 3 --seed any",
         ] {
             mixed.done(&program, &format!("{export} --out file --force"));
             verify("file");
         }
     }
-
-    run_released(mixed, "audit --from 0 --out pack.zip");
-    verify("pack.zip");
 }

@@ -109,8 +109,10 @@ async fn assert_answers_as_recorded(relay: &Relay, stored: &StoredCluster) {
     assert!(recorded.lines().count() >= 8);
     wait_for_explanations(relay, &recorded).await;
 
+    let mut previous = Value::Null;
     for line in recorded
         .replace("\"q-", "\"again-q-")
+        .replace("\"id\":\"p-", "\"id\":\"again-p-")
         .replace("\"run-", "\"again-run-")
         .lines()
     {
@@ -122,6 +124,12 @@ async fn assert_answers_as_recorded(relay: &Relay, stored: &StoredCluster) {
                 "contain suspend {session} --reason again --signer rita=cluster/keys/rita.key.pem"
             ));
         }
+        if previous["id"] == old["id"] && previous["verdict"] == "require_approval" {
+            for approver in ["fay", "fred"] {
+                stored.approve(previous["index"].as_str().unwrap(), approver);
+            }
+        }
+
         let new = if request.get("tool").is_some() {
             // The default is too short for a busy machine.
             request["timeout_ms"] = 30_000.into();
@@ -149,6 +157,7 @@ async fn assert_answers_as_recorded(relay: &Relay, stored: &StoredCluster) {
                 .all(|field| old[field].is_string() == new[field].is_string()),
             "was {old}, is {new}"
         );
+        previous = new;
     }
 }
 

@@ -131,6 +131,12 @@ impl StoredCluster {
             .remove(0)
     }
 
+    pub(crate) fn approve(&self, index: &str, approver: &str) {
+        self.answer(&format!(
+            "approval grant {index} --reason checked --signer {approver}=cluster/keys/{approver}.key.pem"
+        ));
+    }
+
     /// Release 0.3.0 left a retention of 30 days, which the next entry would apply to its payloads
     /// once they are older.
     pub(crate) fn keep_content(&self) {
@@ -148,7 +154,8 @@ impl StoredCluster {
             Version::V0_3 => (584, 591, "598"),
             Version::V0_4 => (541, 551, "561"),
             Version::V0_5 => (576, 585, "594"),
-            _ => (580, 589, "598"),
+            Version::V0_6 => (580, 589, "598"),
+            _ => (588, 601, "614"),
         };
 
         self.answer(&format!("payload get {kept} --name prompt --out kept.txt"));
@@ -185,12 +192,7 @@ fn is_always_recorded(question: &str) -> bool {
 
 /// Returns what `new` fails to say of what `old` said to the same question.
 fn difference(version: Version, question: &str, old: &Said, new: &Said) -> Vec<String> {
-    // One message of 0.6.0 has the old name of a command.
-    let [before, now] = [old, new].map(|said| {
-        let text = Value::from(said.json()).to_string();
-        let text = text.replace("proofline node policy", "proofline cluster trust-policy");
-        serde_json::from_str::<Value>(&text).unwrap()
-    });
+    let [before, now] = [old, new].map(|said| Value::from(said.json()));
     let also = match (version, question) {
         (Version::V0_1, "cluster status") => &[
             "version",
@@ -317,7 +319,7 @@ async fn released_cluster_opens_and_continues(version: Version) {
             ],
         ]
         .concat(),
-        Version::V0_4 | Version::V0_5 | Version::V0_6 => [
+        Version::V0_4 | Version::V0_5 | Version::V0_6 | Version::V0_7 => [
             &QUESTIONS_SINCE_V0_2[..],
             &[
                 "log show 572",

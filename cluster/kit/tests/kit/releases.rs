@@ -118,9 +118,7 @@ fn first_journal_continues_in_a_later_log() {
 async fn stored_content_stays_erasable() {
     for release in RELEASES {
         let kit = open(release);
-        if release != format!("0.{APPLY_VERSION}.0") {
-            raise_apply_version(&kit);
-        }
+        raise_apply_version(&kit);
         payloads::holds(&kit, 0, 1).await;
 
         let erase = "payload erase --session open --ground secret --tenant acme";
@@ -131,7 +129,12 @@ async fn stored_content_stays_erasable() {
 
 #[tokio::test]
 async fn shared_log_is_served() {
-    let mut kit = open("0.6.0-shared");
+    for archive in ["0.6.0-shared", "0.7.0-shared"] {
+        assert_serves_shared_log(open(archive)).await;
+    }
+}
+
+async fn assert_serves_shared_log(mut kit: Kit) {
     let config = kit.plan().config(kit.node(0));
     let setting = format!("shared_logs = {:?}\n", kit.path("shared"));
     fs::write(&config, setting + &fs::read_to_string(&config).unwrap()).unwrap();
