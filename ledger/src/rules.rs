@@ -43,8 +43,8 @@ use crate::ids::UnixNanos;
 use crate::limits::APPLY_VERSION;
 use crate::model::act::{ACTIONS, Intent};
 
-/// The engine of this apply version: crate and version. Another one may decide differently, and
-/// needs an apply version of its own.
+/// The engine's name in activations and in the digest of every rule set. Stored entries have it, so it
+/// never changes, and is not the version of the library in use. A test pins that library's language.
 pub const ENGINE: &str = "cedar-policy 4.14.1";
 
 /// The minimum free stack for an evaluation.
@@ -567,4 +567,18 @@ fn unremarkable(action: &str) -> v1::Facts {
 
 fn policy_id(id: &str) -> PolicyId {
     PolicyId::new(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A later language accepts rules that earlier releases cannot replay, and may decide old ones
+    /// differently. So it needs an apply version of its own, under which alone apply takes its syntax.
+    #[test]
+    fn cedar_language_is_pinned_to_the_apply_version() {
+        let language = cedar_policy::get_lang_version();
+        assert_eq!((APPLY_VERSION, language.major, language.minor), (8, 4, 7));
+        assert_eq!(ENGINE, "cedar-policy 4.14.1", "stored digests have it");
+    }
 }

@@ -2,10 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use proofline_ledger::{RuleSet, limits::RULES_MAX};
+use proofline_ledger::{
+    RuleSet,
+    limits::{APPLY_VERSION, RULES_MAX},
+};
 use prost_reflect::{DescriptorPool, Kind};
 
-use crate::deciding::{alert, rule};
+use crate::deciding::{activate, alert, findings, one, rule};
+use crate::world::{World, event};
 
 fn problems(text: &str) -> String {
     let problems = RuleSet::parse(text).unwrap_err();
@@ -221,4 +225,20 @@ fn rule_of_an_older_log_still_finds_no_person() {
         ["", "00u1"].map(|person| set.evaluate(&facts(person)).len()),
         [0, 1]
     );
+}
+
+/// Release 0.7.0 took the syntax of Cedar 4.7 under every version, so any stored log may have it.
+#[test]
+fn range_of_several_networks_is_accepted_under_every_version() {
+    let condition = r#"ip("10.1.2.3").isInRange(ip("192.168.0.0/16"), ip("10.0.0.0/8"))"#;
+    for version in 1..=APPLY_VERSION {
+        let (mut world, mut collector) = World::with_collector();
+        if version > 1 {
+            world.raise(version);
+        }
+
+        activate(&mut world, &alert("inside", condition)).unwrap();
+        let receipt = one(&mut world, &mut collector, event("run-1", "agent-1"));
+        assert_eq!(findings(&receipt), ["inside"], "version {version}");
+    }
 }
