@@ -84,6 +84,13 @@ test("a link leads through the sign-in to its page, and the log records the pers
   await page.getByRole("button", { name: "Sign out" }).click();
   await shows(page, "Signed out");
   await inspect(page, "signed-out");
+
+  // The identity provider still knows the person, and would ask nothing.
+  const earlier = await page.goBack();
+  assert.equal(earlier.status(), 401);
+  assert.equal(await earlier.headerValue("refresh"), null);
+  await shows(page, "Continue at your identity provider");
+
   await page.context().addCookies([cookie]);
   assert.equal(await status(page, "/sessions"), 401);
 });

@@ -33,6 +33,10 @@ use crate::{
 /// The prefix keeps other hosts of the domain from setting these cookies.
 const SESSION: &str = "__Host-proofline-session";
 const ATTEMPT: &str = "__Host-proofline-sign-in-";
+/// Set from a sign-out until the next sign-in. Meanwhile no page goes to the identity provider by
+/// itself, which would sign the person in again without a question.
+const SIGNED_OUT: &str = "__Host-proofline-signed-out";
+const SIGNED_OUT_TTL_S: u64 = 365 * 24 * 3_600;
 const ATTEMPT_TTL_S: u64 = 600;
 const CALLBACK: &str = "/callback";
 
@@ -89,11 +93,11 @@ impl SignInGate {
                     "You are still signed in at your identity provider.",
                     "/sign-in",
                 );
-                Ok((
-                    [(SET_COOKIE, cookie(SESSION, "", 0))],
-                    Html(page.into_string()),
-                )
-                    .into_response())
+                let cookies = AppendHeaders([
+                    (SET_COOKIE, cookie(SESSION, "", 0)),
+                    (SET_COOKIE, cookie(SIGNED_OUT, "1", SIGNED_OUT_TTL_S)),
+                ]);
+                Ok((cookies, Html(page.into_string())).into_response())
             }
             (path, Some(session)) if session.only_confirms() && !path.starts_with("/confirm") => {
                 let page = layout::notice(
@@ -208,6 +212,7 @@ impl SignInGate {
 
         let cookies = AppendHeaders([
             (SET_COOKIE, cleared),
+            (SET_COOKIE, cookie(SIGNED_OUT, "", 0)),
             (
                 SET_COOKIE,
                 cookie(SESSION, &session, self.lifetime.as_secs()),
@@ -236,7 +241,8 @@ fn unauthorized(request: &Request) -> Response {
     let address = format!("/sign-in?{}", QueryParams::single("next", next));
 
     // The content policy would block a redirect to the provider that follows a form.
-    let onward = is_page(request).then(|| [(REFRESH, format!("0; url={address}"))]);
+    let is_automatic = is_page(request) && sent(request, SIGNED_OUT).is_empty();
+    let onward = is_automatic.then(|| [(REFRESH, format!("0; url={address}"))]);
     let lead = if request.method().is_safe() {
         "Continue at your identity provider."
     } else {
