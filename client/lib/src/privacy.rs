@@ -9,8 +9,8 @@ use std::{
 pub use proofline_filter::{KeyError, KeyFile, KeyReport, Spellings, TenantKeys, lacking_keys};
 use proofline_filter::{NameError, TenantFilter};
 pub use proofline_privacy::{
-    EventFilter, PatternError, PseudonymKey, REDACTION_MARK, Redactor, addresses, has_address,
-    has_pseudonym, key_digests,
+    EventFilter, PatternError, PseudonymKey, REDACTION_MARK, Redactor, addresses, check_outlet,
+    filter_free_text, has_address, has_pseudonym, key_digests,
 };
 use proofline_proto::v1;
 use thiserror::Error;

@@ -1,9 +1,12 @@
-//! Keeps typed addresses out of signed commands.
+//! Keeps typed addresses and secrets out of signed commands.
 
 mod instances;
 
-use anyhow::{Result, bail};
+use std::slice;
+
+use anyhow::{Context as _, Result, bail};
 use proofline_client::has_address;
+use proofline_ledger::limits::REASON_BYTES_MAX;
 use proofline_proto::{
     feature::Feature,
     is_pseudonym,
@@ -15,22 +18,27 @@ pub use self::instances::are_new_instances;
 use crate::{
     connection::Connection,
     names::{
-        self, candidates, free_text, in_log, is_private, key_list, no_key, recorded, spellings,
+        self, candidates, filtered_text, in_log, is_private, key_list, no_key, recorded, spellings,
     },
 };
 
-/// The fields of commands that hold an operator's own words.
-const FREE_TEXT: [&str; 7] = [
-    "reason",
-    "ground",
-    "title",
-    "note",
-    "description",
-    "matter",
-    "authority",
+/// The fields of commands that hold an operator's own words, as JSON pointers.
+const FREE_TEXT: [&str; 12] = [
+    "/reason",
+    "/ground",
+    "/title",
+    "/note",
+    "/description",
+    "/matter",
+    "/authority",
+    "/name",
+    "/business_owner",
+    "/technical_owner",
+    "/revocation_paths",
+    "/deployment/repository",
 ];
 
-/// Returns a command with the names as the log has them, and without addresses in its free text.
+/// Returns a command with the names as the log has them, and with its free text filtered.
 pub async fn private_action(mut action: Action, connection: &Connection) -> Result<Action> {
     match &mut action {
         Action::Contain(v1::Contain {
@@ -125,7 +133,7 @@ pub async fn private_action(mut action: Action, connection: &Connection) -> Resu
         _ => {}
     }
 
-    without_addresses(action, connection)
+    filter_texts(action, connection)
 }
 
 /// Returns the targets that cover a typed one. A session has one name. Anything else has the name
@@ -275,44 +283,34 @@ fn current(
     }
 }
 
-fn without_addresses(action: Action, connection: &Connection) -> Result<Action> {
-    let mut command = proofline_forms::to_json(
+/// Passes the free text of a command through the privacy filter.
+pub fn filter_texts(action: Action, connection: &Connection) -> Result<Action> {
+    let target_tenant = action.target().map(|target| target.tenant_id.as_str());
+    let tenant = action.tenant_id().or(target_tenant).unwrap_or_default();
+    let typed = proofline_forms::to_json(
         "Command",
         &v1::Command {
             action: Some(action.clone()),
         },
     )?;
 
-    let mut is_changed = false;
-    for fields in command
-        .as_object_mut()
-        .into_iter()
-        .flat_map(|object| object.values_mut())
-        .filter_map(Value::as_object_mut)
-    {
-        let tenant = fields
-            .get("tenant_id")
-            .or_else(|| fields.get("target")?.get("tenant_id"));
-        let tenant = tenant
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-            .to_owned();
-
-        for (_, value) in fields
-            .iter_mut()
-            .filter(|(name, _)| FREE_TEXT.contains(&name.as_str()))
-        {
-            if let Some(text) = value.as_str().filter(|text| has_address(text)) {
-                *value = free_text(&tenant, text, connection)?.into();
-                is_changed = true;
+    let mut command = typed.clone();
+    for field in FREE_TEXT {
+        let texts = match command.pointer_mut(&format!("/{}{field}", action.name())) {
+            Some(Value::Array(texts)) => texts.as_mut_slice(),
+            Some(text) => slice::from_mut(text),
+            None => continue,
+        };
+        for text in texts {
+            if let Value::String(text) = text {
+                *text = filtered_text(tenant, text, REASON_BYTES_MAX, connection);
             }
         }
     }
 
-    if !is_changed {
+    if command == typed {
         return Ok(action);
     }
-
     let filtered = proofline_forms::from_json::<v1::Command>("Command", &command)?;
-    Ok(filtered.action.unwrap_or(action))
+    filtered.action.context("the filtered command is empty")
 }

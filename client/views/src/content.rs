@@ -307,7 +307,7 @@ pub async fn read(
         .iter()
         .find_map(|entry| Some(entry.event.as_ref()?.tenant_id.as_str()))
         .unwrap_or_default();
-    let purpose = names::free_text(tenant, purpose, connection)?;
+    let purpose = names::free_text(tenant, purpose, connection);
     let mut items = match connection
         .client
         .read_content(all.values().copied(), &KINDS, &purpose)

@@ -72,7 +72,7 @@ pub(crate) async fn each_read(
     connection: &Connection,
     each: impl FnMut(&LogEntry),
 ) -> Result<QueryResult> {
-    let purpose = names::query_purpose(&query, purpose, connection)?;
+    let purpose = names::query_purpose(&query, purpose, connection);
     read_pages(walk_of(query), purpose, connection, each, |_| Ok(())).await
 }
 
@@ -177,7 +177,7 @@ pub(crate) async fn trace_reading(
     mut each: impl FnMut(&ResultPage<'_>) -> Result<()>,
 ) -> Result<QueryResult> {
     let query = walk.question.take().context("the walk has no query")?;
-    let purpose = names::query_purpose(&query, &purpose, connection)?;
+    let purpose = names::query_purpose(&query, &purpose, connection);
     let query = names::query(query, connection).await?;
     let mut people = BTreeMap::<_, Vec<_>>::new();
     for start in query

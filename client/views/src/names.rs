@@ -12,8 +12,9 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use proofline_client::{
-    EventFilter, PrivacyError, PseudonymKey, Redactor, SessionName, Spellings, addresses,
+    PrivacyError, PseudonymKey, Redactor, SessionName, Spellings, filter_free_text,
 };
+use proofline_ledger::limits::ACCESS_TEXT_BYTES_MAX;
 use proofline_proto::{
     feature::Feature,
     v1::{self, Dimension},
@@ -207,7 +208,7 @@ pub fn query_purpose(
     query: &v1::LineageQuestion,
     purpose: &str,
     connection: &Connection,
-) -> Result<String> {
+) -> String {
     let tenant = query
         .starts
         .iter()
@@ -268,31 +269,35 @@ pub async fn session_filter(
     Ok(filter)
 }
 
-/// Replaces the addresses in a reason or a purpose with their pseudonyms. Without a key it removes
-/// them: a reason must not hold up a containment.
-pub fn free_text(tenant: &str, text: &str, connection: &Connection) -> Result<String> {
-    if !proofline_client::has_address(text) {
-        return Ok(text.to_owned());
+/// Returns the purpose of a read as the log may record it.
+pub fn free_text(tenant: &str, text: &str, connection: &Connection) -> String {
+    filtered_text(tenant, text, ACCESS_TEXT_BYTES_MAX, connection)
+}
+
+/// Masks the secrets in a text, and replaces addresses and user names. It cannot fail: a reason must
+/// not hold up a containment, so without a readable key they get no pseudonyms.
+pub(crate) fn filtered_text(
+    tenant: &str,
+    text: &str,
+    bytes_max: usize,
+    connection: &Connection,
+) -> String {
+    if filter_free_text(text, None, bytes_max) == text {
+        return text.to_owned();
     }
 
-    let keys = if matches!(tenant, "" | "*") {
-        Vec::new()
-    } else {
-        connection.tenant_keys.pseudonym_keys(tenant)?
+    let keys = match tenant {
+        "" | "*" => None,
+        tenant => connection.tenant_keys.pseudonym_keys(tenant).ok(),
     };
-    if let Some(current) = keys.into_iter().next() {
-        return Ok(EventFilter::new(&Redactor::default(), current)
-            .text(text)
-            .into_owned());
-    }
+    let key = keys.and_then(|keys| keys.into_iter().next());
+    let filtered = filter_free_text(text, key, bytes_max);
 
-    connection.warn(
-        "note: e-mail addresses must not enter the log, and no pseudonym key applies here, so \
-         they are recorded as [address]",
-    );
-    Ok(addresses(text).fold(text.to_owned(), |text, address| {
-        text.replacen(address, "[address]", 1)
-    }))
+    connection.warn(&format!(
+        "note: secrets, user names and e-mail addresses must not enter the log, so this is \
+         recorded: {filtered}"
+    ));
+    filtered
 }
 
 /// Returns the spellings that hide a name: `None` if it needs no hiding, and none if the key is

@@ -306,7 +306,7 @@ fn map_subjects(field: Field, text: &str, map: impl Fn(&str) -> String) -> Optio
     }
 }
 
-fn replace_addresses(text: &str, pseudonym: impl Fn(&str) -> String) -> Cow<'_, str> {
+pub(crate) fn replace_addresses(text: &str, pseudonym: impl Fn(&str) -> String) -> Cow<'_, str> {
     let replacements = address::ranges(text).filter_map(|range| {
         let address = text
             .get(range.clone())?

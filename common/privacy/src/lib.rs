@@ -21,6 +21,7 @@ mod address;
 mod digest;
 mod fields;
 mod filter;
+mod free_text;
 mod home;
 mod payload;
 mod pseudonym;
@@ -32,6 +33,7 @@ pub use digest::{DIGEST_BYTES, key_digests, may_have_digest, with_digest};
 pub use filter::{
     EventFilter, agent_ids, rename_agents, rename_initiator, session_ids, shared_ids,
 };
+pub use free_text::{SECRET_REMAINDER, check_outlet, filter_free_text};
 pub use payload::{PAYLOAD_BYTES_MAX, cut_text};
 pub use pseudonym::{PseudonymKey, has_pseudonym};
 pub use redact::{PatternError, REDACTION_MARK, Redactor};

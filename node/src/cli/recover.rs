@@ -234,7 +234,7 @@ fn order(
     let end = v1::EndLog {
         successor_origin,
         log_public_key,
-        reason: reason.to_owned(),
+        reason: proofline_privacy::filter_free_text(reason, None, REASON_BYTES_MAX),
         loss: Some(Box::new(loss.clone())),
         time_repair: None,
     };

@@ -3,15 +3,18 @@
 //!
 //! `<key id>.key.pem` is a private key (PKCS#8 PEM: RSA of 2048 to 4096 bits, or Ed25519),
 //! `<key id>.secret` a shared secret of a webhook, `<key id>.url` the address of a Slack webhook,
-//! and `<outlet id>.token` a bearer token. Ids were checked where they entered the log: none of
-//! them leads out of the directory.
+//! `<outlet id>.url` another endpoint that has a secret, and `<outlet id>.token` a bearer token. Ids
+//! were checked where they entered the log: none of them leads out of the directory.
 
 use std::{fs, io, path::Path};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use ed25519_dalek::{Signer as _, SigningKey, pkcs8::DecodePrivateKey as _};
 use proofline_ledger::Endpoint;
-use proofline_proto::v1::{Outlet, ReceiverAuthorization, SigningAlgorithm, Webhook, outlet::Kind};
+use proofline_privacy::SECRET_REMAINDER;
+use proofline_proto::v1::{
+    Outlet, ReceiverAuthorization, SigningAlgorithm, WebhookFormat, outlet::Kind,
+};
 use ring::{
     rand::SystemRandom,
     rsa::PublicKeyComponents,
@@ -117,21 +120,34 @@ impl KeyDirectory<'_> {
         }
     }
 
-    /// Returns the secret address of a Slack webhook. It must be at the registered host, and no
-    /// error repeats it.
-    pub(super) fn slack_url(&self, webhook: &Webhook) -> Result<Zeroizing<String>, String> {
-        let name = format!("{}.url", webhook.key_id);
+    /// Returns the URL to which an outlet's messages are posted.
+    pub(super) fn url(&self, outlet: &Outlet) -> Result<Zeroizing<String>, String> {
+        let endpoint = match &outlet.kind {
+            Some(Kind::Webhook(hook)) if hook.format() == WebhookFormat::Slack => {
+                return self.secret_url(&hook.key_id, &format!("{}/", hook.endpoint));
+            }
+            Some(Kind::Webhook(hook)) => &hook.endpoint,
+            Some(Kind::SharedSignals(stream)) => &stream.endpoint,
+            None => return Err("the outlet is of no kind".to_owned()),
+        };
+
+        match endpoint.strip_suffix(SECRET_REMAINDER) {
+            Some(start) => self.secret_url(&outlet.outlet_id, start),
+            None => Ok(Zeroizing::new(endpoint.clone())),
+        }
+    }
+
+    /// Returns a URL that has a secret. It must be at the registered host, and no error repeats it.
+    fn secret_url(&self, id: &str, start: &str) -> Result<Zeroizing<String>, String> {
+        let name = format!("{id}.url");
         let url = Zeroizing::new(self.read(&name)?.trim().to_owned());
-        let is_registered = url
-            .strip_prefix(&webhook.endpoint)
-            .is_some_and(|path| path.len() > 1 && path.starts_with('/'));
-        if is_registered && Endpoint::parse(&url).is_some() {
+
+        let remainder = url.strip_prefix(start).unwrap_or_default();
+        let is_in_path = |whole: Endpoint<'_>| (1..whole.path.len()).contains(&remainder.len());
+        if Endpoint::parse(&url).is_some_and(is_in_path) {
             Ok(url)
         } else {
-            Err(format!(
-                "{name} must hold one URL that begins with {}/",
-                webhook.endpoint
-            ))
+            Err(format!("{name} must hold one URL that begins with {start}"))
         }
     }
 

@@ -38,6 +38,7 @@ impl HttpRequest {
     ) -> Result<Self, ComposeError> {
         settings.check(outlet).map_err(ComposeError::Unable)?;
         let keys = settings.keys().map_err(ComposeError::Unable)?;
+        let endpoint = keys.url(outlet).map_err(ComposeError::Unable)?.to_string();
         let links = ConsoleLinks {
             console_url: &outlet.console_url,
             origin,
@@ -61,7 +62,7 @@ impl HttpRequest {
                     token.map(|token| ("authorization", format!("Bearer {}", token.as_str()))),
                 );
                 Ok(Self {
-                    endpoint: stream.endpoint.clone(),
+                    endpoint,
                     headers,
                     body,
                 })
@@ -85,10 +86,6 @@ impl HttpRequest {
                     _ => webhook::chat_message(links, message, &change(store, message.entry)?),
                 };
 
-                let endpoint = keys
-                    .slack_url(hook)
-                    .map_err(ComposeError::Unable)?
-                    .to_string();
                 let headers = vec![("content-type", "application/json".to_owned())];
                 Ok(Self {
                     endpoint,
@@ -123,7 +120,7 @@ impl HttpRequest {
                     &body,
                 ));
                 Ok(Self {
-                    endpoint: hook.endpoint.clone(),
+                    endpoint,
                     headers,
                     body,
                 })

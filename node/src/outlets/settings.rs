@@ -68,23 +68,20 @@ impl OutletSettings {
 
     pub(super) fn check(&self, outlet: &Outlet) -> Result<(), String> {
         let keys = self.keys()?;
-        let endpoint = match &outlet.kind {
+        match &outlet.kind {
             Some(Kind::SharedSignals(stream)) => {
                 keys.signing(&stream.key_id, stream.algorithm())?;
                 keys.token(outlet)?;
-                &stream.endpoint
             }
-            Some(Kind::Webhook(webhook)) => {
-                match webhook.format() {
-                    WebhookFormat::Unspecified => drop(keys.webhook_key(&webhook.key_id)?),
-                    WebhookFormat::Slack => drop(keys.slack_url(webhook)?),
-                }
-                &webhook.endpoint
+            Some(Kind::Webhook(webhook)) if webhook.format() == WebhookFormat::Unspecified => {
+                keys.webhook_key(&webhook.key_id)?;
             }
-            None => return Err("the outlet is of no kind".to_owned()),
-        };
+            Some(Kind::Webhook(_)) | None => (),
+        }
+
+        let endpoint = keys.url(outlet)?;
         match (
-            Endpoint::parse(endpoint).map(|url| url.scheme),
+            Endpoint::parse(&endpoint).map(|url| url.scheme),
             self.plaintext,
         ) {
             (Some(Scheme::Https), _) | (Some(Scheme::HttpLoopback), PlaintextPolicy::Loopback) => {

@@ -266,7 +266,7 @@ async fn get(arguments: &GetArguments, connection: &Connection) -> Result<Comman
         entry.event.as_ref().map_or("", |event| &event.tenant_id),
         &arguments.purpose,
         connection,
-    )?;
+    );
 
     let commitments = entry.event.map(|event| event.payloads).unwrap_or_default();
     if commitments.is_empty() {

@@ -92,7 +92,7 @@ pub(super) async fn run(
         .collect();
 
     let connection = &connect()?;
-    let purpose = views::names::free_text(&tenant, &purpose, connection)?;
+    let purpose = views::names::free_text(&tenant, &purpose, connection);
     let query = SearchQuery {
         text,
         case_sensitive,

@@ -123,7 +123,7 @@ impl PersonData {
         let wanted = own
             .iter()
             .map(|it| (EntryIndex(it.index.0), it.commitment.clone()));
-        let purpose = names::free_text(tenant, purpose, connection)?;
+        let purpose = names::free_text(tenant, purpose, connection);
         let mut reader = connection
             .client
             .read_payloads(tenant, wanted.collect(), &purpose);

@@ -2,6 +2,7 @@
 //! content.
 
 mod entry_points;
+mod free_text;
 mod leader_check;
 mod slow;
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use ed25519_dalek::Signer as _;
 use proofline_ledger::{limits::ACCESS_TEXT_BYTES_MAX, signed};
+use proofline_privacy::filter_free_text;
 use proofline_proto::{
     Reason,
     feature::Feature,
@@ -108,7 +109,7 @@ impl OpenLog {
 }
 
 impl NodeContext {
-    /// Validates the purpose and builds an access record, without the query.
+    /// Validates and filters the purpose, and builds an access record, without the query.
     pub(super) fn access(
         &self,
         caller: &Caller,
@@ -119,7 +120,7 @@ impl NodeContext {
         Ok(AccessRecorded {
             kind: kind.into(),
             reader: caller.to_string(),
-            purpose: purpose.to_owned(),
+            purpose: filter_free_text(purpose, None, ACCESS_TEXT_BYTES_MAX),
             node_id: self.peers.node_id(),
             public_key: self.node_key.verifying_key().to_bytes().to_vec(),
             ..AccessRecorded::default()
@@ -167,7 +168,8 @@ impl NodeContext {
         let mut purpose = if purpose.is_empty() {
             heading.to_owned()
         } else {
-            format!("{heading}: {purpose}")
+            // Before the cut, which could leave a secret unrecognizable.
+            format!("{heading}: {}", filter_free_text(purpose, None, usize::MAX))
         };
         while purpose.len() > ACCESS_TEXT_BYTES_MAX {
             purpose.pop();

@@ -1,7 +1,9 @@
 //! The `Control` service, for operators and responders.
 
 use proofline_ledger::{EntryIndex, listing};
+use proofline_privacy::check_outlet;
 use proofline_proto::{
+    Reason,
     peer::{item, propose_response},
     v1::{
         AfterContainmentRequest, AfterContainmentResponse, AgentState, ChangeMembershipRequest,
@@ -17,7 +19,7 @@ use proofline_proto::{
         ListServersResponse, ListTokenKeysRequest, ListTokenKeysResponse, ListToolsRequest,
         ListToolsResponse, ListUnresolvedRequest, ListUnresolvedResponse, PseudonymKeyList,
         PutCertificatesRequest, PutCertificatesResponse, SubmitCommandRequest,
-        SubmitCommandResponse, WatchContainmentRequest, control_server::Control,
+        SubmitCommandResponse, WatchContainmentRequest, command::Action, control_server::Control,
     },
 };
 use tonic::{Request, Status};
@@ -27,6 +29,7 @@ use super::{
     containment::ContainmentStream,
     open_log::{next_cursor, page},
     service::grpc_service,
+    status::malformed,
 };
 use crate::{
     api::access::{Rpc, TenantScope},
@@ -99,6 +102,13 @@ impl NodeContext {
             ));
         }
         self.check_submitter(&caller, &command).await?;
+
+        // Before it is proposed, which would put it on the disk of every node.
+        if let Ok(Action::RegisterOutlet(request)) = command.decode_action()
+            && let Some(Err(problem)) = request.outlet.as_ref().map(check_outlet)
+        {
+            return Err(malformed(Reason::Malformed, problem));
+        }
 
         let settled = match self.submit(item::Item::Command(command.clone())).await {
             Ok(settled) => settled,

@@ -170,7 +170,7 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
     ensure_payloads_are_kept_up(arguments, &backup)?;
 
     let request = v1::BeginBackupRequest {
-        purpose: proofline_views::names::free_text("*", &arguments.purpose, connection)?,
+        purpose: proofline_views::names::free_text("*", &arguments.purpose, connection),
     };
     let begun = connection.client.send(&request).await?;
     connection.client.all_published().await?;

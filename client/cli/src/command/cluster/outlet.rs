@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand, ValueEnum};
-use proofline_client::{Link, generate_key, generate_rsa_key, write_key, write_pem};
+use proofline_client::{Link, check_outlet, generate_key, generate_rsa_key, write_key, write_pem};
 use proofline_ledger::Endpoint;
 use proofline_proto::{
     feature::Feature,
@@ -193,7 +193,8 @@ pub(crate) struct OutletArguments {
     /// Tenant, or '*' for all
     #[arg(long, env = "PROOFLINE_TENANT")]
     tenant: String,
-    /// https URL to which messages are posted
+    /// https URL to which messages are posted. If it has a secret, end it with ... before that, and
+    /// put the whole URL into the file <ID>.url on the nodes
     #[arg(long, value_name = "URL")]
     endpoint: String,
     /// Signing key: the name of its file on the nodes, without .key.pem or .secret
@@ -347,6 +348,7 @@ pub(super) async fn run(
         OutletCommand::Key { file, kind } => key(&file, kind),
         OutletCommand::Register(registration) => {
             let (outlet, signing) = registration.into_parts()?;
+            check_outlet(&outlet).map_err(UsageError)?;
             if let Some(Kind::SharedSignals(stream)) = &outlet.kind {
                 errln!("warning: {}", stream_effect(stream.subject_form()));
             }

@@ -45,7 +45,7 @@ impl AuditFile {
         let roots = timestamp_roots(options.timestamp_roots.as_deref())?;
 
         let tenant = scope.query.as_ref().map_or("", |query| &query.tenant_id);
-        let purpose = proofline_views::names::free_text(tenant, &options.purpose, connection)?;
+        let purpose = proofline_views::names::free_text(tenant, &options.purpose, connection);
         let held = options.held_checkpoint()?;
         let consistent_with = held.as_ref().map(|(_, size)| *size);
         let request = AuditRequest {

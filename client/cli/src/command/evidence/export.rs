@@ -160,7 +160,7 @@ pub(crate) async fn export(
     let given = walk.clone();
     let question = walk.question.take().context("the walk has no query")?;
     let arguments = ExportOptions {
-        purpose: proofline_views::names::query_purpose(&question, &arguments.purpose, connection)?,
+        purpose: proofline_views::names::query_purpose(&question, &arguments.purpose, connection),
         ..arguments
     };
     let mut question = proofline_views::names::query(question, connection).await?;

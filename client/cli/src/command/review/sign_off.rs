@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use proofline_proto::v1::{self, command::Action};
-use proofline_views::{Connection, clock::now_ns, lineage::Window, names};
+use proofline_views::{Connection, clock::now_ns, lineage::Window};
 
 use crate::{
     arguments::SigningArguments, command::signing::submit, exit::UsageError, output::CommandOutput,
@@ -65,7 +65,7 @@ impl SignOffArguments {
                 period.to_unix_ns
             },
             decision: decision.into(),
-            reason: names::free_text(tenant, reason, connection)?,
+            reason: reason.to_owned(),
         };
         Ok(Some(
             submit(Action::SignOffReview(review), &self.signing, connection).await?,

@@ -1,4 +1,4 @@
-//! A stub of Slack gets a sentence and a link, and its address stays secret.
+//! A stub of Slack gets a sentence and a link. Its address stays secret, like that of a webhook.
 
 use std::{path::Path, process::Command};
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::{
     deliveries, found, notices,
     receiver::{Receiver, Reply},
-    revoke,
+    register, revoke, webhook,
 };
 
 const SECRET: &str = "services/T01/B02/kY8vQ2secret";
@@ -204,5 +204,34 @@ async fn slack_url_never_appears_in_entries_or_logs() {
     assert_eq!(
         files_with_the_secret(world.directory.path()),
         ["cluster/outlets/chat.url"]
+    );
+}
+
+#[tokio::test]
+async fn webhook_takes_the_secret_part_of_its_endpoint_from_a_file() {
+    let world = found(1, "").await;
+    let receiver = Receiver::start(world.plan(), |_, _| Reply::status(200)).await;
+    register(&world, webhook("pager", receiver.url("services/..."))).await;
+    revoke(&world, "run-42").await;
+
+    // The file must not choose another host, or leave the registered path.
+    let file = world.plan().outlet_keys().join("pager.url");
+    for wrong in [
+        format!("https://localhost:1/{SECRET}"),
+        receiver.url("other"),
+    ] {
+        std::fs::write(&file, wrong).unwrap();
+        let listed = world.json(&["cluster", "outlet", "list", "--tenant", TENANT]);
+        assert!(
+            listed.to_string().contains("pager.url must hold one URL"),
+            "{listed}"
+        );
+    }
+
+    std::fs::write(&file, receiver.url(SECRET) + "\n").unwrap();
+    receiver.received(SECRET, 1).await;
+    assert_eq!(
+        files_with_the_secret(world.directory.path()),
+        ["cluster/outlets/pager.url"]
     );
 }
