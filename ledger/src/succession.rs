@@ -266,7 +266,7 @@ impl Ledger {
             );
         }
 
-        for passkey in passkeys::all(writes)? {
+        for passkey in passkeys::inherited(writes, self.log.version)? {
             let subject = format!("passkeys/{}", passkey.operator_id);
             writes.put_bytes(
                 Table::Commands,

@@ -1,4 +1,7 @@
-//! Tells commands that a passkey signed from those that a key signed.
+//! Tells commands that a passkey signed from those that a key signed, and divides enrolments by
+//! tenant.
+
+use std::collections::BTreeSet;
 
 use crate::v1;
 
@@ -19,6 +22,20 @@ impl v1::SignedCommand {
                 .signatures
                 .iter()
                 .all(|signature| signature.assertion().is_some())
+    }
+}
+
+impl v1::RegisterPasskey {
+    /// Returns the same enrolment as one for each of its tenants.
+    pub fn by_tenant(&self) -> Vec<Self> {
+        let tenants: BTreeSet<_> = self.tenants.iter().map(|it| &it.tenant_id).collect();
+        let in_tenant = |tenant: &String| {
+            let mut enrolment = self.clone();
+            enrolment.tenants.retain(|it| it.tenant_id == *tenant);
+            enrolment.tenant_id = Some(tenant.clone());
+            enrolment
+        };
+        tenants.into_iter().map(in_tenant).collect()
     }
 }
 

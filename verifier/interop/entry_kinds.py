@@ -207,6 +207,6 @@ def command_tenant(signed: Message) -> str:
     if name in TENANTLESS_COMMANDS:
         return ""
     for holder in (command, *(command[field] for field in ("target", "grant", "outlet") if field in command)):
-        if holder is None or "tenant_id" in holder:
+        if holder is None or holder.get("tenant_id") is not None:
             return str(part(holder, "tenant_id"))
     return ALL_TENANTS

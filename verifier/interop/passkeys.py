@@ -21,6 +21,13 @@ def credential_id(registration: Message) -> bytes:
     return registration["passkey"]["credential_id"] if registration["passkey"] else b""
 
 
+def without(registration: Message, changed_id: bytes, tenant_id: str | None) -> list[Message]:
+    if credential_id(registration) != changed_id:
+        return [registration]
+    tenants = [it for it in registration["tenants"] if tenant_id not in (None, it["tenant_id"])]
+    return [{**registration, "tenants": tenants}] if tenants else []
+
+
 def may_answer(operator_id: str, signer: Message, has_role: bool, command: Message) -> bool:
     action = command["one_of"]
     if action == "resolve_approval" and command[action]["approvers"]:

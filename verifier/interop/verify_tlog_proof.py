@@ -450,14 +450,14 @@ class Registry:
         changes = [change for change in names.get(name, []) if change[0] < index]
         return changes[-1] if changes else None
 
-    def change_passkey(self, operator_id: str, credential_id: bytes, index: int, added: list[passkeys.Message]) -> None:
+    def change_passkey(self, operator_id: str, credential_id: bytes, tenant_id: str | None, index: int, added: list[passkeys.Message]) -> None:
         changes = self.passkeys.setdefault(operator_id, [])
-        others = [it for it in (changes[-1][1] if changes else []) if passkeys.credential_id(it) != credential_id]
+        others = [kept for it in (changes[-1][1] if changes else []) for kept in passkeys.without(it, credential_id, tenant_id)]
         changes.append((index, others + added))
 
     def admit(self, entry):
         if entry.kind == "inherited_passkey" and self.is_successor:
-            self.change_passkey(entry.body["operator_id"], passkeys.credential_id(entry.body), entry.index, [entry.body])
+            self.change_passkey(entry.body["operator_id"], passkeys.credential_id(entry.body), entry.body["tenant_id"], entry.index, [entry.body])
             return
         if entry.kind == "erasure_carried_out":
             return
@@ -479,9 +479,9 @@ class Registry:
         elif action == "register_node" and content["node"]:
             self.node_keys.add(content["node"]["public_key"])
         elif action == "register_passkey":
-            self.change_passkey(content["operator_id"], passkeys.credential_id(content), entry.index, [content])
+            self.change_passkey(content["operator_id"], passkeys.credential_id(content), content["tenant_id"], entry.index, [content])
         elif action == "revoke_passkey":
-            self.change_passkey(content["operator_id"], content["credential_id"], entry.index, [])
+            self.change_passkey(content["operator_id"], content["credential_id"], content["tenant_id"], entry.index, [])
 
     def authorised(self, entry):
         if entry.kind != "command":
@@ -516,7 +516,8 @@ class Registry:
         if change is None:
             raise Undecided(self.CHECK, f"no passkey of operator {signature['operator_id']}")
         found = [it for it in change[1] if it["passkey"] and passkeys.credential_id(it) == signature["passkey"]["credential_id"]]
-        if not found or not passkeys.may_sign(found[0], signed, command, entry.core["committed_unix_ns"]):
+        found = [it for it in found if passkeys.may_sign(it, signed, command, entry.core["committed_unix_ns"])]
+        if not found:
             raise Wrong(self.CHECK, "a passkey that is revoked, not enrolled, or may not sign this")
         if len(signed["nonce"]) != 16 or not passkeys.is_signed(found[0]["passkey"], command_bytes(signed), signature):
             raise Wrong(self.CHECK, "forged")

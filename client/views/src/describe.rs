@@ -281,8 +281,10 @@ pub fn action_detail(action: &Action) -> String {
         ),
         Action::RegisterPasskey(command) => register_passkey(command),
         Action::RevokePasskey(command) => format!(
-            "revoke a passkey of operator {}: {}",
-            command.operator_id, command.reason
+            "revoke a passkey of operator {}{}: {}",
+            command.operator_id,
+            String::from_iter(command.tenant_id.iter().map(|it| format!(" in {it}"))),
+            command.reason
         ),
         Action::GrantRole(command) => format!(
             "grant role to {}",

@@ -1,13 +1,16 @@
 //! The passkeys of operators: enrolment, revocation, and what a passkey may sign.
 //!
-//! A passkey belongs to one operator id for ever, because its signatures do not cover the id.
+//! A passkey belongs to one operator id for ever, because its signatures do not cover the id. From
+//! apply version 8 it has one registration for each tenant, so that no entry names two tenants.
+
+use std::collections::BTreeSet;
 
 use crate::commands::spec::check_groups;
 use proofline_proto::units::SECOND_NS;
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use v1::command::Action;
 
-use crate::commands::owner::Owner::NoTenant;
+use crate::commands::owner::Owner;
 use crate::commands::spec::{check_reason, commands};
 use crate::commands::webauthn;
 use crate::ids::{EntryIndex, UnixNanos};
@@ -27,10 +30,10 @@ use crate::storage::writes::WriteSet;
 
 commands! { |tx, context|
     [2 Registrar from 3]
-    RegisterPasskey(request) of NoTenant, changes Passkeys(&request.operator_id) =>
-        register(tx.writes, request, super::pseudonym_keys::registered_at(tx.ledger, context.index));
+    RegisterPasskey(request) of owner(request.tenant_id.as_deref()), changes Passkeys(&request.operator_id) =>
+        register(tx.writes, request, super::pseudonym_keys::registered_at(tx.ledger, context.index), tx.ledger.log.version);
     [2 Registrar from 3]
-    RevokePasskey(request) of NoTenant, changes Passkeys(&request.operator_id) =>
+    RevokePasskey(request) of owner(request.tenant_id.as_deref()), changes Passkeys(&request.operator_id) =>
         revoke(tx.writes, request, context.index);
 }
 
@@ -69,7 +72,8 @@ pub(crate) fn check_signer(
     let enrolled = read_passkeys(writes, &signer.operator_id)?
         .passkeys
         .into_iter()
-        .find(|registration| credential_id(registration) == assertion.credential_id);
+        .filter(|registration| credential_id(registration) == assertion.credential_id)
+        .max_by_key(|registration| registration.tenants.iter().any(|it| it.tenant_id == tenant));
     let Some(v1::RegisterPasskey {
         passkey: Some(passkey),
         tenants,
@@ -176,13 +180,41 @@ pub(crate) fn all(writes: &WriteSet<'_>) -> Result<Vec<v1::RegisterPasskey>, Sto
     Ok(found)
 }
 
+/// Lists the registrations that a successor log inherits.
+pub(crate) fn inherited(
+    writes: &WriteSet<'_>,
+    version: u32,
+) -> Result<Vec<v1::RegisterPasskey>, StoreFault> {
+    let all = all(writes)?;
+    Ok(if Feature::TenantPasskeys.is_in(version) {
+        all.iter().flat_map(|it| it.by_tenant()).collect()
+    } else {
+        all
+    })
+}
+
+fn owner(tenant: Option<&str>) -> Owner<'_> {
+    tenant.map_or(Owner::NoTenant, Owner::Tenant)
+}
+
 fn register(
     writes: &mut WriteSet<'_>,
     request: &v1::RegisterPasskey,
     registered_at: u64,
+    version: u32,
 ) -> Result<(), ApplyError> {
     let operator = &request.operator_id;
+    let tenant = request.tenant_id.as_deref();
     let passkey = check_registration(request)?;
+
+    let is_in_tenant = |it: &v1::PasskeyTenant| Some(it.tenant_id.as_str()) == tenant;
+    if Feature::TenantPasskeys.is_in(version) && !request.tenants.iter().all(is_in_tenant) {
+        return Err(Refusal::Malformed(
+            "from apply version 8, a command enrols a passkey in the one tenant that it names: sign \
+             it again while connected to the ledger",
+        )
+        .into());
+    }
 
     let owner = key::passkey_owner(&passkey.public_key);
     if writes
@@ -198,13 +230,12 @@ fn register(
         mut enrolled_at,
         ..
     } = read_passkeys(writes, operator)?;
-    let is_same = |it: &mut v1::RegisterPasskey| credential_id(it) == passkey.credential_id;
-    let is_replacement = passkeys.extract_if(.., is_same).count() > 0;
+    let is_replacement = remove(&mut passkeys, &passkey.credential_id, tenant);
     // Revoking one of two credential ids would leave the key in force.
     if passkeys
         .iter()
         .filter_map(|registration| registration.passkey.as_ref())
-        .any(|enrolled| enrolled.public_key == passkey.public_key)
+        .any(|it| it.public_key == passkey.public_key && it.credential_id != passkey.credential_id)
     {
         return Err(Refusal::AlreadyDone {
             what: "passkey of",
@@ -215,18 +246,12 @@ fn register(
     }
 
     passkeys.push(request.clone());
-    if passkeys.len() > PASSKEYS_MAX {
-        return Err(Refusal::TooLarge {
-            what: "passkeys of one operator",
-            actual: passkeys.len() as u64,
-            limit: PASSKEYS_MAX as u64,
-        }
-        .into());
-    }
+    check_limits(&passkeys, &passkey.credential_id)?;
 
     // The credential's former tenants may be left to an older passkey.
-    let is_enrolled = |tenant: &String| request.tenants.iter().any(|it| it.tenant_id == *tenant);
-    enrolled_at.retain(|tenant, _| !is_replacement || is_enrolled(tenant));
+    if is_replacement && tenant.is_none() {
+        enrolled_at.retain(|tenant, _| request.tenants.iter().any(|it| it.tenant_id == *tenant));
+    }
     if registered_at != 0 {
         let tenants = request.tenants.iter();
         enrolled_at.extend(tenants.map(|it| (it.tenant_id.clone(), registered_at)));
@@ -243,6 +268,39 @@ fn register(
             enrolled_at,
         },
     );
+    Ok(())
+}
+
+/// Ends the enrolment of a credential in one tenant, or else in all. Returns whether it had one.
+fn remove(passkeys: &mut Vec<v1::RegisterPasskey>, id: &[u8], tenant: Option<&str>) -> bool {
+    let mut was_enrolled = false;
+    for registration in passkeys.iter_mut().filter(|it| credential_id(it) == id) {
+        let is_meant = |it: &mut v1::PasskeyTenant| tenant.is_none_or(|id| it.tenant_id == id);
+        was_enrolled |= registration.tenants.extract_if(.., is_meant).count() > 0;
+    }
+
+    passkeys.retain(|registration| !registration.tenants.is_empty());
+    was_enrolled
+}
+
+/// Checks an operator's passkeys, after the credential `id` was enrolled.
+fn check_limits(passkeys: &[v1::RegisterPasskey], id: &[u8]) -> Result<(), Refusal> {
+    let credentials: BTreeSet<_> = passkeys.iter().map(credential_id).collect();
+    let enrolments = passkeys.iter().filter(|it| credential_id(it) == id);
+    let tenants = enrolments.map(|it| it.tenants.len()).sum();
+
+    for (what, actual, limit) in [
+        ("passkeys of one operator", credentials.len(), PASSKEYS_MAX),
+        ("tenants of one passkey", tenants, PASSKEY_TENANTS_MAX),
+    ] {
+        if actual > limit {
+            return Err(Refusal::TooLarge {
+                what,
+                actual: actual as u64,
+                limit: limit as u64,
+            });
+        }
+    }
     Ok(())
 }
 
@@ -298,20 +356,17 @@ fn revoke(
     check_reason(&request.reason)?;
 
     let mut row = read_passkeys(writes, &request.operator_id)?;
-    let Some(position) = row
-        .passkeys
-        .iter()
-        .position(|registration| credential_id(registration) == request.credential_id)
-    else {
+    let tenant = request.tenant_id.as_deref();
+    if !remove(&mut row.passkeys, &request.credential_id, tenant) {
         return Err(Refusal::UnknownSubject {
             what: "this passkey of operator",
             name: request.operator_id.clone(),
         }
         .into());
-    };
+    }
 
-    row.passkeys.remove(position);
-    row.enrolled_at.clear();
+    row.enrolled_at
+        .retain(|id, _| tenant.is_some_and(|revoked| id != revoked));
     row.revoked_at = if row.passkeys.is_empty() { index.0 } else { 0 };
     writes.put(Table::Operators, key::passkeys(&request.operator_id), &row);
     Ok(())

@@ -3,8 +3,11 @@
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use p256::ecdsa::{Signature, SigningKey, signature::Signer as _};
 use proofline_ledger::{Direction, EntryIndex, LogEnd, Refusal, Replay, listing, outlets, signed};
+use proofline_proto::feature::Feature;
 use proofline_proto::v1::{self, ContainmentAction, TargetKind, command::Action, entry_core::Body};
+use proofline_testing::assert_error;
 use proofline_verifier::{LogEntry, Registry};
+use proptest::prelude::*;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
@@ -115,7 +118,11 @@ impl Device {
     }
 }
 
-pub fn enrol(world: &mut World, enrolment: v1::RegisterPasskey) -> Result<u64, Refusal> {
+/// Enrols in the form that the ledger's version takes.
+pub fn enrol(world: &mut World, mut enrolment: v1::RegisterPasskey) -> Result<u64, Refusal> {
+    if Feature::TenantPasskeys.is_in(listing::apply_version(&world.store).unwrap()) {
+        enrolment.tenant_id = enrolment.tenants.first().map(|it| it.tenant_id.clone());
+    }
     world.command(&[ALICE, BOB], Action::RegisterPasskey(enrolment))
 }
 
@@ -473,6 +480,103 @@ fn passkey_signs_only_for_its_tenants() {
         Err(Refusal::OperatorLacksRole { .. })
     ));
     verify_commands(&world);
+}
+
+const TENANTS: [&str; 3] = ["acme", "globex", "initech"];
+
+fn enrolment_in(device: &Device, tenants: &[&str]) -> v1::RegisterPasskey {
+    let tenant = |id: &&str| v1::PasskeyTenant {
+        tenant_id: (*id).to_owned(),
+        subject: format!("dana-of-{id}"),
+        ..Default::default()
+    };
+    v1::RegisterPasskey {
+        tenants: tenants.iter().map(tenant).collect(),
+        ..device.enrolment("")
+    }
+}
+
+#[test]
+fn version_8_takes_no_enrolment_that_names_two_tenants() {
+    let (mut world, _, _, phone) = enrolled();
+    let both = enrolment_in(&phone, &["acme", "globex"]);
+    let later = enrol(&mut world, both.by_tenant().remove(0));
+    assert!(matches!(
+        later,
+        Err(Refusal::LaterVersion { needed: 8, .. })
+    ));
+
+    world.raise(8);
+    for tenant_id in [None, Some("acme"), Some("*"), Some("")] {
+        let enrolment = v1::RegisterPasskey {
+            tenant_id: tenant_id.map(str::to_owned),
+            ..both.clone()
+        };
+        let refused = world.command(&[ALICE, BOB], Action::RegisterPasskey(enrolment));
+        assert_error(refused, "in the one tenant that it names");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(8))]
+
+    /// Each step enrols a device in a tenant, or revokes it there or (3) everywhere. Both devices
+    /// begin with one enrolment for two tenants, from before version 8.
+    #[test]
+    fn passkey_signs_exactly_where_it_is_enrolled(
+        steps in prop::collection::vec((0..2_usize, 0..4_usize, any::<bool>()), 1..8),
+    ) {
+        let (mut world, _) = World::under(7);
+        let devices = [1, 2].map(|seed| Device::new("dana", seed));
+        let mut truth = [[true, true, false]; 2];
+        for device in &devices {
+            enrol(&mut world, enrolment_in(device, &TENANTS[..2])).unwrap();
+        }
+        world.raise(8);
+
+        for (device, tenant, enrols) in steps {
+            let tenant_id = TENANTS.get(tenant);
+            let changed = match tenant_id {
+                Some(_) => &mut truth[device][tenant..=tenant],
+                None => &mut truth[device][..],
+            };
+            if let Some(id) = tenant_id.filter(|_| enrols) {
+                enrol(&mut world, enrolment_in(&devices[device], &[id])).unwrap();
+                changed.fill(true);
+            } else {
+                let revocation = Action::RevokePasskey(v1::RevokePasskey {
+                    operator_id: "dana".to_owned(),
+                    credential_id: devices[device].credential_id(),
+                    reason: "lost".to_owned(),
+                    tenant_id: tenant_id.map(|id| (*id).to_owned()),
+                });
+                let revoked = world.command(&[ALICE, BOB], revocation);
+                prop_assert_eq!(revoked.is_ok(), changed.contains(&true));
+                changed.fill(false);
+            }
+        }
+
+        for log in 0..2 {
+            let may_sign = std::array::from_fn(|device: usize| {
+                TENANTS.map(|tenant| {
+                    let (action, kind) = (ContainmentAction::SuspendSession, TargetKind::Session);
+                    let session = format!("s-{log}-{device}");
+                    devices[device].command(&mut world, contain(action, kind, tenant, &session)).is_ok()
+                })
+            });
+            prop_assert_eq!(may_sign, truth);
+            verify_commands(&world);
+
+            let ending = succession::end(&mut world);
+            succession::succeed(&mut world, ending).unwrap();
+            for entry in world.entries() {
+                let body = proofline_ledger::entry::parse(&entry).unwrap().1.body;
+                if let Some(Body::InheritedPasskey(inherited)) = body {
+                    prop_assert_eq!(inherited.by_tenant(), [inherited]);
+                }
+            }
+        }
+    }
 }
 
 #[test]

@@ -386,7 +386,8 @@ impl SnapshotRecheck {
                 if self
                     .registry
                     .passkeys(&passkey.operator_id, entry.index)
-                    .contains(passkey) =>
+                    .iter()
+                    .any(|known| known == passkey || known.by_tenant().contains(passkey)) =>
             {
                 Ok(())
             }

@@ -253,16 +253,18 @@ impl Registry {
         self.change_passkey(
             &registration.operator_id,
             credential_id(registration),
+            registration.tenant_id.as_deref(),
             index,
             Some(registration.clone()),
         );
     }
 
-    /// Replaces or removes one passkey of an operator.
+    /// Replaces or removes one passkey of an operator, in one tenant or else in all.
     fn change_passkey(
         &mut self,
         operator: &str,
         id: &[u8],
+        tenant: Option<&str>,
         by: EntryIndex,
         to: Option<v1::RegisterPasskey>,
     ) {
@@ -272,11 +274,16 @@ impl Registry {
             .get(operator)
             .and_then(|changes| changes.last()?.1.as_ref());
 
-        let others = latest
-            .into_iter()
-            .flatten()
-            .filter(|registration| credential_id(registration) != id)
-            .cloned();
+        let others = latest.into_iter().flatten().filter_map(|registration| {
+            let mut kept = registration.clone();
+            if credential_id(registration) != id {
+                return Some(kept);
+            }
+
+            let changed = tenant?;
+            kept.tenants.retain(|it| it.tenant_id != changed);
+            (!kept.tenants.is_empty()).then_some(kept)
+        });
         let all = others.chain(to).collect();
         self.passkeys.change(operator.to_owned(), by, Some(all));
     }
@@ -357,11 +364,14 @@ impl Registry {
         for signature in &command.signatures {
             let verified = match &signature.passkey {
                 Some(assertion) => {
-                    let (registration, passkey) = self.enrolled(index, signature, assertion)?;
-                    let may_sign = committed_unix_ns.is_some_and(|committed| {
-                        passkey::may_sign(registration, &action, command, committed)
-                    });
-                    if !may_sign {
+                    let may_sign = |registration: &v1::RegisterPasskey| {
+                        committed_unix_ns.is_some_and(|committed| {
+                            passkey::may_sign(registration, &action, command, committed)
+                        })
+                    };
+                    let (registration, passkey) =
+                        self.enrolled(index, signature, assertion, may_sign)?;
+                    if !may_sign(registration) {
                         return Err(CommandError::RoleMissing {
                             index,
                             operator: signature.operator_id.clone(),
@@ -432,12 +442,14 @@ impl Registry {
         }
     }
 
-    /// Finds the passkey that an assertion names, among those that its operator had at an index.
+    /// Finds the passkey that an assertion names, among those that its operator had at an index. Of
+    /// its registrations for several tenants, it returns one that `may_sign`, if there is one.
     fn enrolled(
         &self,
         index: EntryIndex,
         by: &v1::CommandSignature,
         assertion: &v1::PasskeyAssertion,
+        may_sign: impl Fn(&v1::RegisterPasskey) -> bool,
     ) -> Result<(&v1::RegisterPasskey, &v1::Passkey), CommandError> {
         let operator = by.operator_id.clone();
         match self.passkeys.before(&operator, index) {
@@ -450,7 +462,8 @@ impl Registry {
             RegistrationStatus::Current(all) => {
                 let found = all
                     .iter()
-                    .find(|registration| credential_id(registration) == assertion.credential_id);
+                    .filter(|registration| credential_id(registration) == assertion.credential_id)
+                    .max_by_key(|registration| may_sign(registration));
                 found
                     .and_then(|registration| Some((registration, registration.passkey.as_ref()?)))
                     .ok_or(CommandError::OtherKey { index, operator })

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context as _, Result, anyhow};
 use proofline_client::{
     CallError, Client, CommandError, CommandReceipt, ProofError, ProvenEntry, Reason, RetryPolicy,
     Signatory, sign_command,
@@ -96,6 +96,35 @@ pub(crate) async fn submit(
     connection: &Connection,
 ) -> Result<CommandOutput> {
     Ok(sign_and_submit(action, signing, connection).await?.into())
+}
+
+/// Submits commands in order, and returns the first one's document with the text of all. With
+/// `--sign-to FILE`, the second goes to FILE.2, and so on. `label` names each later command.
+pub(super) async fn submit_all(
+    commands: Vec<Action>,
+    label: fn(&Action) -> String,
+    mut signing: SigningArguments,
+    connection: &Connection,
+) -> Result<Submission> {
+    let mut commands = commands.into_iter();
+    let first = commands.next().expect("there is a command");
+    let mut all = sign_and_submit(first, &signing, connection).await?;
+
+    let file = signing.sign_to.take();
+    for (number, action) in (2..).zip(commands) {
+        let what = label(&action);
+        signing.sign_to = file
+            .as_ref()
+            .map(|it| it.with_added_extension(number.to_string()));
+
+        let next = sign_and_submit(action, &signing, connection).await;
+        let next = next.with_context(|| format!("the {what} did not take effect: repeat this"))?;
+        all.text += &format!("{}: {}", escape(&what), next.text);
+        if all.exit == Exit::Done {
+            all.exit = next.exit;
+        }
+    }
+    Ok(all)
 }
 
 /// Returns why the ledger has refused a command.
@@ -308,6 +337,7 @@ pub(super) async fn submit_for(
     signing: &SigningArguments,
     connection: &Connection,
 ) -> Result<Submission> {
+    let action = command_names::filter_texts(action, connection)?;
     if let Some(file) = &signing.sign_to {
         let life = Duration::from_secs(signing.valid_for * 3_600) - CLOCK_SKEW;
         let command = sign_command(

@@ -84,12 +84,13 @@ func (x *Passkey) GetPageOrigin() string {
 	return ""
 }
 
-// Enrols a passkey. The operator needs no other key. Registering a known passkey again replaces its tenants.
+// Enrols a passkey. The operator needs no other key. Registering a known passkey again replaces its enrolment in `tenant_id`, and without that all of them.
 type RegisterPasskey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	OperatorId    string                 `protobuf:"bytes,1,opt,name=operator_id,json=operatorId,proto3" json:"operator_id,omitempty"`
 	Passkey       *Passkey               `protobuf:"bytes,2,opt,name=passkey,proto3" json:"passkey,omitempty"`
 	Tenants       []*PasskeyTenant       `protobuf:"bytes,3,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	TenantId      *string                `protobuf:"bytes,4,opt,name=tenant_id,json=tenantId,proto3,oneof" json:"tenant_id,omitempty"` // the only one of `tenants`. The entry then belongs to that tenant alone. From apply version 8, which requires it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -143,6 +144,13 @@ func (x *RegisterPasskey) GetTenants() []*PasskeyTenant {
 		return x.Tenants
 	}
 	return nil
+}
+
+func (x *RegisterPasskey) GetTenantId() string {
+	if x != nil && x.TenantId != nil {
+		return *x.TenantId
+	}
+	return ""
 }
 
 // A tenant for which a passkey may sign.
@@ -220,6 +228,7 @@ type RevokePasskey struct {
 	OperatorId    string                 `protobuf:"bytes,1,opt,name=operator_id,json=operatorId,proto3" json:"operator_id,omitempty"`
 	CredentialId  []byte                 `protobuf:"bytes,2,opt,name=credential_id,json=credentialId,proto3" json:"credential_id,omitempty"`
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	TenantId      *string                `protobuf:"bytes,4,opt,name=tenant_id,json=tenantId,proto3,oneof" json:"tenant_id,omitempty"` // revokes it in this tenant, to which the entry then belongs; without it, in all. From apply version 8
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -271,6 +280,13 @@ func (x *RevokePasskey) GetCredentialId() []byte {
 func (x *RevokePasskey) GetReason() string {
 	if x != nil {
 		return x.Reason
+	}
+	return ""
+}
+
+func (x *RevokePasskey) GetTenantId() string {
+	if x != nil && x.TenantId != nil {
+		return *x.TenantId
 	}
 	return ""
 }
@@ -346,22 +362,28 @@ const file_proofline_v1_passkey_proto_rawDesc = "" +
 	"\n" +
 	"public_key\x18\x02 \x01(\fR\tpublicKey\x12\x1f\n" +
 	"\vpage_origin\x18\x03 \x01(\tR\n" +
-	"pageOrigin\"\x9a\x01\n" +
+	"pageOrigin\"\xca\x01\n" +
 	"\x0fRegisterPasskey\x12\x1f\n" +
 	"\voperator_id\x18\x01 \x01(\tR\n" +
 	"operatorId\x12/\n" +
 	"\apasskey\x18\x02 \x01(\v2\x15.proofline.v1.PasskeyR\apasskey\x125\n" +
-	"\atenants\x18\x03 \x03(\v2\x1b.proofline.v1.PasskeyTenantR\atenants\"\x83\x01\n" +
+	"\atenants\x18\x03 \x03(\v2\x1b.proofline.v1.PasskeyTenantR\atenants\x12 \n" +
+	"\ttenant_id\x18\x04 \x01(\tH\x00R\btenantId\x88\x01\x01B\f\n" +
+	"\n" +
+	"_tenant_id\"\x83\x01\n" +
 	"\rPasskeyTenant\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\btenantId\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12#\n" +
 	"\rconfirms_only\x18\x03 \x01(\bR\fconfirmsOnly\x12\x16\n" +
-	"\x06groups\x18\x04 \x03(\tR\x06groups\"m\n" +
+	"\x06groups\x18\x04 \x03(\tR\x06groups\"\x9d\x01\n" +
 	"\rRevokePasskey\x12\x1f\n" +
 	"\voperator_id\x18\x01 \x01(\tR\n" +
 	"operatorId\x12#\n" +
 	"\rcredential_id\x18\x02 \x01(\fR\fcredentialId\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x90\x01\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12 \n" +
+	"\ttenant_id\x18\x04 \x01(\tH\x00R\btenantId\x88\x01\x01B\f\n" +
+	"\n" +
+	"_tenant_id\"\x90\x01\n" +
 	"\x10PasskeyAssertion\x12#\n" +
 	"\rcredential_id\x18\x01 \x01(\fR\fcredentialId\x12-\n" +
 	"\x12authenticator_data\x18\x02 \x01(\fR\x11authenticatorData\x12(\n" +
@@ -403,6 +425,8 @@ func file_proofline_v1_passkey_proto_init() {
 	if File_proofline_v1_passkey_proto != nil {
 		return
 	}
+	file_proofline_v1_passkey_proto_msgTypes[1].OneofWrappers = []any{}
+	file_proofline_v1_passkey_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -168,7 +168,7 @@ impl LogRouter {
             .open(Some(request.get_ref().log), Some(&caller))
             .await?;
         log.check_role(&caller, Rpc::ProveSigners, TenantScope::AnyTenant)?;
-        log.read(|view| view.registrations("", &[])).await
+        log.read(|view| view.registrations("*", "", &[])).await
     }
 
     async fn finish_backup(

@@ -215,9 +215,10 @@ impl CheckpointView {
     }
 
     /// Proves the genesis, and the commands about operators, nodes, one collector and the passkeys
-    /// of some operators.
+    /// that some operators have in a tenant.
     pub(super) fn registrations(
         &self,
+        tenant_id: &str,
         collector_id: &str,
         operators: &[String],
     ) -> Result<v1::GetRegistrationsResponse, Status> {
@@ -229,10 +230,14 @@ impl CheckpointView {
             self.size(),
         )
         .map_err(fault)?;
-        let registrations = indexes
+        let mut registrations = indexes
             .into_iter()
             .map(|index| self.proven(&mut tree, index))
-            .collect::<Result<_, _>>()?;
+            .collect::<Result<Vec<_>, _>>()?;
+
+        if !operators.is_empty() && tenant_id != "*" {
+            registrations.retain(|proven| tenant(&proven.entry).is_none_or(|it| it == tenant_id));
+        }
         Ok(v1::GetRegistrationsResponse {
             registrations,
             checkpoint: self.published.note.clone(),
@@ -267,6 +272,7 @@ pub(super) fn tenant(entry: &[u8]) -> Option<String> {
         v1::entry_core::Body::Command(signed) => named_tenant(&signed),
         v1::entry_core::Body::ErasureDeferred(deferred) => named_tenant(&deferred.command?),
         v1::entry_core::Body::InheritedCollector(collector) => Some(collector.tenant_id),
+        v1::entry_core::Body::InheritedPasskey(passkey) => passkey.tenant_id,
         v1::entry_core::Body::Rejection(rejection) => {
             (!rejection.tenant_id.is_empty()).then_some(rejection.tenant_id)
         }

@@ -69,7 +69,7 @@ commands! { |registry, index|
         registry.operators.change(it.operator_id, index, None);
     };
     [2 Registrar] RegisterPasskey(it) "passkey registered" => registry.inherit_passkey(index, &it);
-    [2 Registrar] RevokePasskey(it) "passkey revoked" => registry.change_passkey(&it.operator_id, &it.credential_id, index, None);
+    [2 Registrar] RevokePasskey(it) "passkey revoked" => registry.change_passkey(&it.operator_id, &it.credential_id, it.tenant_id.as_deref(), index, None);
     [2 Registrar] RegisterNode(it) "node registered" => registry.nodes.extend(it.node.map(|node| (node.node_id, node)));
     [2 Registrar] RetireNode(it) "node retired" => registry.retired.extend(registry.nodes.remove(&it.node_id).map(|node| (index, node)));
     [2 Registrar] ActivateRules(it) "rules activated" => ();

@@ -1,8 +1,10 @@
 //! `proofline access operator`
 
+mod passkey_commands;
+
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use itertools::Itertools as _;
 use proofline_proto::v1::{self, command::Action};
@@ -166,7 +168,7 @@ pub(super) async fn run(
             signing,
         } => {
             let confirms_only = passkey.confirm_only || !(groups.is_empty() || passkey.responder);
-            let action = match passkey.checked(&id)? {
+            match passkey.checked(&id)? {
                 Some(passkey) => {
                     ensure!(
                         !subject.is_empty(),
@@ -187,12 +189,13 @@ pub(super) async fn run(
                         tenant.confirms_only = confirms_only;
                         tenant.groups.clone_from(&groups);
                     }
-                    Action::RegisterPasskey(v1::RegisterPasskey {
+                    let registration = v1::RegisterPasskey {
                         operator_id: id,
                         passkey: Some(passkey),
                         tenants,
                         tenant_id: None,
-                    })
+                    };
+                    passkey_commands::enrol(registration, signing, connection).await
                 }
                 None => {
                     ensure!(
@@ -212,13 +215,12 @@ pub(super) async fn run(
                         groups,
                     };
                     let tenant = tenants.first().map(String::as_str);
-                    Action::RegisterOperator(
+                    let registration =
                         views::command_names::operator_registration(operator, tenant, connection)
-                            .await?,
-                    )
+                            .await?;
+                    submit(Action::RegisterOperator(registration), &signing, connection).await
                 }
-            };
-            submit(action, &signing, connection).await
+            }
         }
         OperatorCommand::Revoke {
             id,
@@ -237,29 +239,7 @@ pub(super) async fn run(
             passkey: Some(fingerprint),
             reason,
             signing,
-        } => {
-            let operators = views::registry::operators(connection)
-                .await?
-                .value
-                .operators;
-            let mut own = operators
-                .iter()
-                .flat_map(|operator| &operator.passkeys)
-                .filter(|registration| registration.operator_id == id)
-                .filter_map(|registration| registration.passkey.as_ref());
-            let found = own.find(|passkey| enrolment::has_fingerprint(passkey, &fingerprint));
-            let found = found.with_context(|| {
-                format!("{id} has no passkey {fingerprint}: see `proofline access operator list`")
-            })?;
-
-            let revocation = v1::RevokePasskey {
-                operator_id: id,
-                credential_id: found.credential_id.clone(),
-                reason,
-                tenant_id: None,
-            };
-            submit(Action::RevokePasskey(revocation), &signing, connection).await
-        }
+        } => passkey_commands::revoke(&id, &fingerprint, &reason, signing, connection).await,
         OperatorCommand::List => list(connection).await,
     }
 }

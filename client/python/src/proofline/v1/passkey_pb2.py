@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1aproofline/v1/passkey.proto\x12\x0cproofline.v1\"I\n\x07Passkey\x12\x15\n\rcredential_id\x18\x01 \x01(\x0c\x12\x12\n\npublic_key\x18\x02 \x01(\x0c\x12\x13\n\x0bpage_origin\x18\x03 \x01(\t\"|\n\x0fRegisterPasskey\x12\x13\n\x0boperator_id\x18\x01 \x01(\t\x12&\n\x07passkey\x18\x02 \x01(\x0b\x32\x15.proofline.v1.Passkey\x12,\n\x07tenants\x18\x03 \x03(\x0b\x32\x1b.proofline.v1.PasskeyTenant\"Z\n\rPasskeyTenant\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x15\n\rconfirms_only\x18\x03 \x01(\x08\x12\x0e\n\x06groups\x18\x04 \x03(\t\"K\n\rRevokePasskey\x12\x13\n\x0boperator_id\x18\x01 \x01(\t\x12\x15\n\rcredential_id\x18\x02 \x01(\x0c\x12\x0e\n\x06reason\x18\x03 \x01(\t\"_\n\x10PasskeyAssertion\x12\x15\n\rcredential_id\x18\x01 \x01(\x0c\x12\x1a\n\x12\x61uthenticator_data\x18\x02 \x01(\x0c\x12\x18\n\x10\x63lient_data_json\x18\x03 \x01(\x0c\x42\x38\n\x0cproofline.v1B\x0cPasskeyProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1aproofline/v1/passkey.proto\x12\x0cproofline.v1\"I\n\x07Passkey\x12\x15\n\rcredential_id\x18\x01 \x01(\x0c\x12\x12\n\npublic_key\x18\x02 \x01(\x0c\x12\x13\n\x0bpage_origin\x18\x03 \x01(\t\"\xa2\x01\n\x0fRegisterPasskey\x12\x13\n\x0boperator_id\x18\x01 \x01(\t\x12&\n\x07passkey\x18\x02 \x01(\x0b\x32\x15.proofline.v1.Passkey\x12,\n\x07tenants\x18\x03 \x03(\x0b\x32\x1b.proofline.v1.PasskeyTenant\x12\x16\n\ttenant_id\x18\x04 \x01(\tH\x00\x88\x01\x01\x42\x0c\n\n_tenant_id\"Z\n\rPasskeyTenant\x12\x11\n\ttenant_id\x18\x01 \x01(\t\x12\x0f\n\x07subject\x18\x02 \x01(\t\x12\x15\n\rconfirms_only\x18\x03 \x01(\x08\x12\x0e\n\x06groups\x18\x04 \x03(\t\"q\n\rRevokePasskey\x12\x13\n\x0boperator_id\x18\x01 \x01(\t\x12\x15\n\rcredential_id\x18\x02 \x01(\x0c\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x16\n\ttenant_id\x18\x04 \x01(\tH\x00\x88\x01\x01\x42\x0c\n\n_tenant_id\"_\n\x10PasskeyAssertion\x12\x15\n\rcredential_id\x18\x01 \x01(\x0c\x12\x1a\n\x12\x61uthenticator_data\x18\x02 \x01(\x0c\x12\x18\n\x10\x63lient_data_json\x18\x03 \x01(\x0c\x42\x38\n\x0cproofline.v1B\x0cPasskeyProtoP\x01Z\x18proofline/v1;prooflinev1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,12 +34,12 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._serialized_options = b'\n\014proofline.v1B\014PasskeyProtoP\001Z\030proofline/v1;prooflinev1'
   _globals['_PASSKEY']._serialized_start=44
   _globals['_PASSKEY']._serialized_end=117
-  _globals['_REGISTERPASSKEY']._serialized_start=119
-  _globals['_REGISTERPASSKEY']._serialized_end=243
-  _globals['_PASSKEYTENANT']._serialized_start=245
-  _globals['_PASSKEYTENANT']._serialized_end=335
-  _globals['_REVOKEPASSKEY']._serialized_start=337
-  _globals['_REVOKEPASSKEY']._serialized_end=412
-  _globals['_PASSKEYASSERTION']._serialized_start=414
-  _globals['_PASSKEYASSERTION']._serialized_end=509
+  _globals['_REGISTERPASSKEY']._serialized_start=120
+  _globals['_REGISTERPASSKEY']._serialized_end=282
+  _globals['_PASSKEYTENANT']._serialized_start=284
+  _globals['_PASSKEYTENANT']._serialized_end=374
+  _globals['_REVOKEPASSKEY']._serialized_start=376
+  _globals['_REVOKEPASSKEY']._serialized_end=489
+  _globals['_PASSKEYASSERTION']._serialized_start=491
+  _globals['_PASSKEYASSERTION']._serialized_end=586
 # @@protoc_insertion_point(module_scope)

@@ -17,14 +17,16 @@ class Passkey(_message.Message):
     def __init__(self, credential_id: _Optional[bytes] = ..., public_key: _Optional[bytes] = ..., page_origin: _Optional[str] = ...) -> None: ...
 
 class RegisterPasskey(_message.Message):
-    __slots__ = ("operator_id", "passkey", "tenants")
+    __slots__ = ("operator_id", "passkey", "tenants", "tenant_id")
     OPERATOR_ID_FIELD_NUMBER: _ClassVar[int]
     PASSKEY_FIELD_NUMBER: _ClassVar[int]
     TENANTS_FIELD_NUMBER: _ClassVar[int]
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     operator_id: str
     passkey: Passkey
     tenants: _containers.RepeatedCompositeFieldContainer[PasskeyTenant]
-    def __init__(self, operator_id: _Optional[str] = ..., passkey: _Optional[_Union[Passkey, _Mapping]] = ..., tenants: _Optional[_Iterable[_Union[PasskeyTenant, _Mapping]]] = ...) -> None: ...
+    tenant_id: str
+    def __init__(self, operator_id: _Optional[str] = ..., passkey: _Optional[_Union[Passkey, _Mapping]] = ..., tenants: _Optional[_Iterable[_Union[PasskeyTenant, _Mapping]]] = ..., tenant_id: _Optional[str] = ...) -> None: ...
 
 class PasskeyTenant(_message.Message):
     __slots__ = ("tenant_id", "subject", "confirms_only", "groups")
@@ -39,14 +41,16 @@ class PasskeyTenant(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., subject: _Optional[str] = ..., confirms_only: _Optional[bool] = ..., groups: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RevokePasskey(_message.Message):
-    __slots__ = ("operator_id", "credential_id", "reason")
+    __slots__ = ("operator_id", "credential_id", "reason", "tenant_id")
     OPERATOR_ID_FIELD_NUMBER: _ClassVar[int]
     CREDENTIAL_ID_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     operator_id: str
     credential_id: bytes
     reason: str
-    def __init__(self, operator_id: _Optional[str] = ..., credential_id: _Optional[bytes] = ..., reason: _Optional[str] = ...) -> None: ...
+    tenant_id: str
+    def __init__(self, operator_id: _Optional[str] = ..., credential_id: _Optional[bytes] = ..., reason: _Optional[str] = ..., tenant_id: _Optional[str] = ...) -> None: ...
 
 class PasskeyAssertion(_message.Message):
     __slots__ = ("credential_id", "authenticator_data", "client_data_json")
