@@ -17,6 +17,8 @@ pub const OTHER_TENANT_KEYS: &str = "built-in/other-tenant-keys";
 pub const PAID_ABOVE_AUTHORIZATION: &str = "built-in/paid-above-authorization";
 /// On an intent: a rule limits records, and those that its tool returned could not be counted.
 pub const RECORDS_UNKNOWN: &str = "built-in/records-unknown";
+/// On a denied intent: entries were lost, and responders have not confirmed the recovery yet.
+pub const RECOVERY_UNCONFIRMED: &str = "built-in/recovery-unconfirmed";
 /// On an outcome: the ledger does not know its intent, or no longer does.
 pub const UNMATCHED_OUTCOME: &str = "built-in/unmatched-outcome";
 /// On a denied intent: its tool map cannot read an amount or a resource, and nobody has approved it.

@@ -47,13 +47,13 @@ impl FilterService {
             collector_id: collector_id.to_owned(),
             filter: TenantFilter::new(keys),
             keys: KeyCheck::new(collector_id),
-            maps: Maps::open(collector_id, journals)?,
+            maps: Maps::open(profile, collector_id, journals)?,
             classifier: Classifier::default(),
         })
     }
 
     pub(crate) fn respond(&mut self, request: FilterRequest) -> FilterResponse {
-        self.maps.raise_apply_version(request.apply_version);
+        self.maps.assume_apply_version(request.apply_version);
         let step = FilterStep::try_from(request.step);
         let calls = Calls::new(request.calls);
         let mut response = FilterResponse::default();

@@ -4,6 +4,7 @@
 //! descriptions, and needs containments only while the ledger is unreachable.
 
 pub(crate) mod containment;
+mod refusals;
 pub(crate) mod rule_cache;
 pub(crate) mod tool_maps;
 
@@ -12,8 +13,17 @@ use std::sync::Arc;
 use anyhow::Result;
 use proofline_proto::v1;
 
-use self::{containment::ContainmentCache, rule_cache::RuleCache, tool_maps::ToolMaps};
-use crate::{delivery::registration::Registration, storage::store::RelayStore};
+use self::{
+    containment::ContainmentCache, refusals::RefusalStreak, rule_cache::RuleCache,
+    tool_maps::ToolMaps,
+};
+use crate::{
+    delivery::registration::Registration,
+    storage::{
+        fault::{Fault, FaultCause},
+        store::RelayStore,
+    },
+};
 
 /// One tenant's copies.
 #[derive(Debug)]
@@ -21,6 +31,7 @@ pub(crate) struct Policy {
     pub(crate) maps: Arc<ToolMaps>,
     pub(crate) rules: Arc<RuleCache>,
     pub(crate) containments: ContainmentCache,
+    pub(crate) refusals: RefusalStreak,
     /// Whether any tool may run without a verdict.
     can_fail_open: bool,
 }
@@ -37,12 +48,20 @@ impl Policy {
             maps: ToolMaps::open(config, store)?,
             rules: Arc::new(RuleCache::new(client.clone(), collector_id.clone())),
             containments: ContainmentCache::default(),
+            refusals: RefusalStreak::default(),
             can_fail_open: !config.when_away.is_empty(),
         })
     }
 
     pub(crate) fn can_fail_open(&self) -> bool {
         self.can_fail_open
+    }
+
+    /// Returns why every call is refused although the ledger responds, if it is.
+    pub(crate) fn fault(&self) -> Option<Fault> {
+        let of_maps = self.maps.refusal();
+        let of_maps = of_maps.map(|message| Fault::new(FaultCause::NoVerdicts, message));
+        of_maps.or_else(|| self.refusals.fault())
     }
 
     /// Takes note of events that may change which sessions are contained.

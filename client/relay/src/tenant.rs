@@ -182,6 +182,15 @@ impl Tenant {
         self.storage.store.waiting_events() + self.authorizer.proposer().waiting_outcomes()
     }
 
+    /// Returns what is wrong now, one fault for each cause.
+    pub(crate) fn faults(&self) -> Vec<Fault> {
+        let mut faults = self.queue.faults();
+        let is_new = |fault: &Fault| faults.iter().all(|it| it.cause != fault.cause);
+        let of_calls = self.policy.fault().filter(is_new);
+        faults.extend(of_calls);
+        faults
+    }
+
     /// Returns how many records the disk has damaged, in all of the tenant's files.
     pub(crate) fn damaged_records(&self) -> u64 {
         self.storage.damaged_records() + self.sessions.memory().damaged_records()

@@ -3,7 +3,7 @@
 use std::{path::Path, process::Command, time::Duration};
 
 use proofline::CapturedOutput;
-use proofline_cluster::{Plan, PlannedRelay, RelaySettings, Tls};
+use proofline_cluster::{Plan, PlannedNode, PlannedRelay, RelaySettings, Tls};
 use proofline_node::{
     config::{Config, ConfigSource},
     schedule::{Schedule, Trigger},
@@ -18,6 +18,7 @@ use tempfile::TempDir;
 
 use crate::{
     api::Api as _,
+    command_line::{CommandLine as _, REGISTRARS, expect},
     fixture::Fixture,
     log,
     publisher::{PublishGuard, publish},
@@ -189,6 +190,31 @@ impl Kit {
         self.node = Some(node);
     }
 
+    /// Replaces the node with a new one at its addresses, which begins a successor from the directory
+    /// `backup`. The trust policy is not renewed, and the recovery is not confirmed.
+    pub fn restore(&mut self) {
+        self.stop_node();
+        let node_id = self.plan.nodes.len() as u64 + 1;
+        let name = format!("node-{node_id}");
+        let node = PlannedNode {
+            node_id,
+            name: name.clone(),
+            ..self.plan.nodes[0].clone()
+        };
+        self.plan.add_node_at(&node).unwrap();
+
+        let files = format!("--config {name}.toml");
+        let plan = format!("plan {files} --backup backup --reason flood --out {name}-plan");
+        expect(&self.recover(&plan), 0, "");
+        let sign = format!("cluster logs sign {name}-plan/order --yes {REGISTRARS}");
+        expect(&self.typed("admin", &sign), 0, "");
+
+        self.plan.new_peer_root(&node).unwrap();
+        let begin = format!("begin {files} --plan {name}-plan");
+        expect(&self.recover(&begin), 0, "");
+        self.start_node();
+    }
+
     /// Registers a relay and writes its configuration, which a test may edit before it starts the
     /// relay.
     pub fn plan_relay(&self, settings: RelaySettings<'_>) -> PlannedRelay {
@@ -232,7 +258,7 @@ impl Fixture for Kit {
 }
 
 fn node_config(plan: &Plan) -> Config {
-    let config = plan.config(&plan.nodes[0]);
+    let config = plan.config(plan.nodes.last().unwrap());
     Config::load(&ConfigSource {
         config,
         data_dir: None,

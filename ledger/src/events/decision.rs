@@ -18,8 +18,8 @@ use crate::commands::approvals::groups::{Requirement, Rows};
 use crate::state::Tx;
 use proofline_proto::built_in::{
     AWAITS_CONFIRMATION, CONFIRMED_IN_AGENT, CONFIRMED_WITH_PASSKEY, NOT_READ_BY_TOOL_MAPS,
-    OTHER_TENANT_KEYS, PAID_ABOVE_AUTHORIZATION, RECORDS_UNKNOWN, SELF_TEST, SESSION_MISMATCH,
-    UNMATCHED_OUTCOME, UNREADABLE_CALL, needs_refusal,
+    OTHER_TENANT_KEYS, PAID_ABOVE_AUTHORIZATION, RECORDS_UNKNOWN, RECOVERY_UNCONFIRMED, SELF_TEST,
+    SESSION_MISMATCH, UNMATCHED_OUTCOME, UNREADABLE_CALL, needs_refusal,
 };
 use proofline_proto::{feature::Feature, risk::EXCEPTION_PREFIX, v1};
 use v1::{AgentState, ContainmentAction, FindingKind, TargetKind, Verdict};
@@ -30,7 +30,6 @@ use crate::commands::exceptions;
 use crate::crypto::hash::Hash;
 use crate::events::denials::{
     AGENT_DECOMMISSIONED, AGENT_SUSPENDED, BUILT_IN_DENIALS, CONTAINED, LINEAGE_TOO_WIDE,
-    RECOVERY_UNCONFIRMED,
 };
 use crate::events::facts::Observation;
 use crate::events::loss_reports;

@@ -41,6 +41,7 @@ pub use bindings::{
 };
 pub use calls::{calls, ended_call, has_request_key, open_calls, shares_call};
 pub use containment::{ContainmentEntry, containment_changes, containment_statuses, containments};
+pub(crate) use decisions::activated_index;
 pub use decisions::{
     active_rules, approvals, asked_in, facts, operator_decision, refused_in, rule_bundle, rule_sets,
 };
@@ -49,8 +50,8 @@ pub use lanes::{find_events, lane_events};
 pub use series::current_session;
 pub use signatures::signatures;
 pub use succession::{
-    command_index, first_receipt, genesis, grants_of, is_unconfirmed, logs, loss_reports,
-    registrar_keys, retired_nodes,
+    command_index, first_receipt, genesis, grants_of, inherited_activation, is_unconfirmed, logs,
+    loss_reports, registrar_keys, retired_nodes,
 };
 pub use tenant_lists::{hold, holds, incidents, purposes, servers, tools};
 pub use tokens::{check_token, review_token, token_keys};

@@ -83,6 +83,10 @@ pub(crate) fn last_entry(log: u32) -> RowKey {
     join(&[&[u8::MAX], &log.to_be_bytes()])
 }
 
+/// The key for the proof of the entry that activated the rules, if that is in an earlier log. It is
+/// in the same table.
+pub(crate) const ACTIVATION: &[u8] = &[u8::MAX];
+
 pub(crate) fn lane(collector: &str, lane: Lane) -> RowKey {
     let mut key = text(collector);
     key.extend(lane.0.to_be_bytes());

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proofline_proto::v1;
+use proofline_proto::{feature::Feature, v1};
 use prost::Message as _;
 
 use super::chunks::TableKey;
@@ -19,8 +19,8 @@ use crate::storage::store::{Store, StoreFault, Table};
 
 type Rows = BTreeMap<TableKey, Vec<u8>>;
 
-/// Returns the counters, the proof of each last entry that names a successor, and the approval
-/// waits that have ended.
+/// Returns the counters, the proofs of each last entry that names a successor and of the rules'
+/// activation, and the approval waits that have ended.
 pub(super) fn rows(store: &impl Store) -> Result<Rows, StoreFault> {
     let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
     let HeadRow {
@@ -32,6 +32,7 @@ pub(super) fn rows(store: &impl Store) -> Result<Rows, StoreFault> {
         erasures,
         unconfirmed,
         misdated,
+        apply_version,
         ..
     } = head;
     let counters = HeadRow {
@@ -62,22 +63,43 @@ pub(super) fn rows(store: &impl Store) -> Result<Rows, StoreFault> {
     let entry = entry::entry(store, index)?.ok_or_else(|| damaged(index))?;
     let (_, last) = entry::parse(&entry).ok_or_else(|| damaged(index))?;
     if matches!(last.body, Some(v1::entry_core::Body::LogEnded(_))) {
-        let path = LogTree::new(store, size)
-            .inclusion_path(index)?
-            .unwrap_or_default();
-        let proven = v1::ProvenEntry {
-            index: index.0,
-            entry,
-            log_path: path.iter().map(|hash| hash.0.to_vec()).collect(),
-        };
         rows.insert(
             (Table::Checkpoint, key::last_entry(size.log()).to_vec()),
-            proven.encode_to_vec(),
+            proof(store, index, size)?,
         );
+    }
+
+    if Feature::InheritedActivation.is_in(apply_version)
+        && let Some(proven) = activation(store, size)?
+    {
+        rows.insert((Table::Checkpoint, key::ACTIVATION.to_vec()), proven);
     }
 
     waits_over(store, last.committed_unix_ns, &mut rows)?;
     Ok(rows)
+}
+
+/// Collectors prove the activation before they use its tool maps, also once its log has left the
+/// nodes. There is no proof if that log ended under an earlier apply version.
+fn activation(store: &impl Store, size: TreeSize) -> Result<Option<Vec<u8>>, StoreFault> {
+    match listing::activated_index(store)? {
+        Some(index) if index.0 >= size.start().0 => proof(store, index, size).map(Some),
+        _ => store.get(Table::Checkpoint, key::ACTIVATION),
+    }
+}
+
+/// Returns an entry with its path to the log's last checkpoint, as a row.
+fn proof(store: &impl Store, index: EntryIndex, size: TreeSize) -> Result<Vec<u8>, StoreFault> {
+    let entry = entry::entry(store, index)?.ok_or_else(|| damaged(index))?;
+    let path = LogTree::new(store, size).inclusion_path(index)?;
+    let path = path.ok_or_else(|| damaged(index))?;
+
+    let proven = v1::ProvenEntry {
+        index: index.0,
+        entry,
+        log_path: path.iter().map(|hash| hash.0.to_vec()).collect(),
+    };
+    Ok(proven.encode_to_vec())
 }
 
 /// Whether an agent still waits for an approval is derived from its session's entries, which are

@@ -1,7 +1,8 @@
 //! The tool maps in force: those that registrars have activated, on top of the shipped one.
 //!
 //! A map from the log is used only after the collector has proven its activation, and a node that
-//! lags cannot bring earlier maps back. A copy on disk serves until a node has responded.
+//! lags cannot bring earlier maps back. Only a restore does, which a collector follows once it has a
+//! new trust policy. A copy on disk serves until a node has responded.
 
 use std::{
     fs, io,
@@ -11,9 +12,11 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use proofline_proto::v1::{self, LedgerCall, command::Action, entry_core::Body};
+use proofline_text::text_file::read_text;
 use proofline_tools::{MapChoice, MapSelection};
 use proofline_util::durable::{IfExists, write_file};
 use prost::Message as _;
+use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
 use super::calls::{Calls, Stop};
@@ -33,16 +36,27 @@ pub(super) enum Freshness {
 pub(super) struct Maps {
     collector_id: String,
     file: PathBuf,
+    profile: PathBuf,
     selection: MapSelection,
-    /// The entry that activated them. `None` until a node has responded.
-    activated_index: Option<u64>,
+    /// `None` until a node has responded.
+    activation: Option<Activation>,
     has_bundle: bool,
     apply_version: u32,
     asked_at: Option<Instant>,
 }
 
+/// The activation whose maps are in use.
+struct Activation {
+    /// 0 if there is none.
+    index: u64,
+    /// Tells it from one that a restored log has at the same index.
+    unix_ns: u64,
+    /// The collector's trust policy when it was read.
+    policy: Vec<u8>,
+}
+
 impl Maps {
-    pub(super) fn open(collector_id: &str, journals: &Path) -> Result<Self> {
+    pub(super) fn open(profile: &Path, collector_id: &str, journals: &Path) -> Result<Self> {
         let file = copy_path(collector_id, journals);
         let read = || -> Result<_> {
             let kept = match fs::read(&file) {
@@ -58,8 +72,9 @@ impl Maps {
         Ok(Self {
             collector_id: collector_id.to_owned(),
             file,
+            profile: profile.to_owned(),
             selection,
-            activated_index: None,
+            activation: None,
             has_bundle: false,
             apply_version,
             asked_at: None,
@@ -74,7 +89,14 @@ impl Maps {
         self.apply_version
     }
 
-    pub(super) fn raise_apply_version(&mut self, version: u32) {
+    /// Takes the version that the collector remembers, until a node has said it.
+    pub(super) fn assume_apply_version(&mut self, version: u32) {
+        if self.activation.is_none() {
+            self.raise_apply_version(version);
+        }
+    }
+
+    fn raise_apply_version(&mut self, version: u32) {
         self.apply_version = self.apply_version.max(version);
         self.selection.raise_apply_version(self.apply_version);
     }
@@ -99,7 +121,7 @@ impl Maps {
         let may_fail = freshness != Freshness::Current;
         let request = v1::GetRulesRequest {
             collector_id: self.collector_id.clone(),
-            known_index: self.activated_index.unwrap_or_default(),
+            known_index: self.activation.as_ref().map_or(0, |known| known.index),
             ..Default::default()
         };
         let call = LedgerCall {
@@ -113,7 +135,16 @@ impl Maps {
         };
 
         let index = activated_index(&rules);
-        if self.activated_index.is_some_and(|known| index <= known) {
+        let unix_ns = rules.rule_set.as_ref().map_or(0, |it| it.activated_unix_ns);
+        if let Some(known) = self.activation.as_ref().filter(|it| index <= it.index) {
+            let is_behind = (index, unix_ns) != (known.index, known.unix_ns)
+                || rules.apply_version < self.apply_version;
+            if is_behind && read_policy(&self.profile)? != known.policy {
+                self.activation = None;
+                self.has_bundle = false;
+                return self.fetch(freshness, calls);
+            }
+
             self.raise_apply_version(rules.apply_version);
             return Ok(());
         }
@@ -122,7 +153,9 @@ impl Maps {
         if self.has_bundle || rules.bundle.is_some() {
             if rules.entry.is_empty() {
                 return Err(anyhow!(
-                    "the node does not have entry {index}, which activated the tool maps"
+                    "entry {index}, which activated the tool maps, is unavailable, because the node \
+                     cannot read its ended log. Make that log available to the nodes, or activate \
+                     the rules again"
                 )
                 .into());
             }
@@ -139,8 +172,13 @@ impl Maps {
                 .with_context(|| format!("the activation in entry {index} is not proven"))?;
         }
 
+        let policy = read_policy(&self.profile)?;
         self.selection = select(&rules)?;
-        self.activated_index = Some(index);
+        self.activation = Some(Activation {
+            index,
+            unix_ns,
+            policy,
+        });
         self.has_bundle = rules.bundle.is_some();
         self.apply_version = rules.apply_version;
 
@@ -160,6 +198,20 @@ impl Maps {
 pub(super) fn copy_path(collector_id: &str, journals: &Path) -> PathBuf {
     let name = hex::encode(Sha256::digest(collector_id).split_at(8).0);
     journals.join(format!("{name}.tool-maps"))
+}
+
+/// Returns the file of the profile's trust policy. The collector has checked both.
+fn read_policy(profile: &Path) -> Result<Vec<u8>> {
+    #[derive(Deserialize)]
+    struct Profile {
+        policy: PathBuf,
+    }
+
+    let read = || -> Result<_> {
+        let Profile { policy } = toml::from_str(&read_text(profile)?)?;
+        Ok(fs::read(profile.with_file_name(policy))?)
+    };
+    read().with_context(|| format!("cannot read the trust policy of {}", profile.display()))
 }
 
 fn activated_index(rules: &v1::GetRulesResponse) -> u64 {

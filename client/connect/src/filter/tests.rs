@@ -11,9 +11,11 @@ struct Fixture {
     service: FilterService,
     known_agents: Vec<String>,
     is_dana_contained: bool,
+    /// What the node says of the rules, if it has any.
+    rules: Option<v1::GetRulesResponse>,
     /// `None` in an outage.
     head: Option<v1::GetCollectorHeadResponse>,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 impl Fixture {
@@ -41,10 +43,13 @@ impl Fixture {
         .unwrap();
 
         let profile = directory.path().join("profile.toml");
+        std::fs::write(&profile, "policy = 'policy.txt'").unwrap();
+        std::fs::write(directory.path().join("policy.txt"), "log first").unwrap();
         Self {
             service: FilterService::new(&profile, "gateway", directory.path()).unwrap(),
             known_agents: Vec::new(),
             is_dana_contained: false,
+            rules: None,
             head: Some(v1::GetCollectorHeadResponse {
                 registration: Some(v1::RegisterCollector {
                     tenant_id: "acme".to_owned(),
@@ -53,7 +58,7 @@ impl Fixture {
                 apply_version: 7,
                 ..Default::default()
             }),
-            _directory: directory,
+            directory,
         }
     }
 
@@ -71,6 +76,8 @@ impl Fixture {
             for mut call in response.calls {
                 if call.method.ends_with("Head") {
                     call.response = self.head.as_ref().map(|head| head.encode_to_vec());
+                } else if call.method.ends_with("Rules") && self.rules.is_some() {
+                    call.response = self.rules.as_ref().map(|rules| rules.encode_to_vec());
                 } else if !call.may_fail {
                     let asked = v1::GetSessionBindingRequest::decode(&*call.request).unwrap();
                     let binding = v1::GetSessionBindingResponse {
@@ -408,4 +415,29 @@ fn contained_credential_keeps_its_id_in_the_log_but_not_in_the_journal() {
         assert_eq!(id == DANA, is_contained, "{session}");
         assert_eq!(signed_again, signed);
     }
+}
+
+#[test]
+fn version_goes_back_only_with_a_new_trust_policy() {
+    let mut fixture = Fixture::new();
+    let version_after = |fixture: &mut Fixture, activated_index, apply_version| {
+        fixture.rules = Some(v1::GetRulesResponse {
+            rule_set: Some(v1::RuleSetSummary {
+                activated_index,
+                ..Default::default()
+            }),
+            apply_version,
+            ..Default::default()
+        });
+        let response = fixture.respond(FilterStep::Propose, Vec::new());
+        assert_eq!(response.error, "");
+        response.apply_version
+    };
+
+    assert_eq!(version_after(&mut fixture, 90, 8), 8);
+    assert_eq!(version_after(&mut fixture, 20, 7), 8, "a node that lags");
+
+    std::fs::write(fixture.directory.path().join("policy.txt"), "log restored").unwrap();
+    assert_eq!(version_after(&mut fixture, 20, 7), 7);
+    assert_eq!(version_after(&mut fixture, 10, 6), 7, "a node that lags");
 }

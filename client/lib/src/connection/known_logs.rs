@@ -107,7 +107,7 @@ impl KnownLogs {
     }
 
     /// Returns the origin of the newest log, unless that is the first.
-    pub(crate) fn successor(&self) -> Option<&str> {
+    pub fn successor(&self) -> Option<&str> {
         (self.newest() > 0).then(|| self.newest_origin())
     }
 
@@ -190,7 +190,7 @@ impl KnownLogs {
 
     /// Returns the sizes at which logs ended in a loss, from the log with this origin on. If a restore
     /// has undone that log, it is the newest loss.
-    pub(crate) fn losses_since(&self, successor: Option<&str>) -> Vec<u64> {
+    pub fn losses_since(&self, successor: Option<&str>) -> Vec<u64> {
         let since =
             |first| (first..self.newest()).filter_map(|log| Some(self.end(log)?.loss()?.size));
         match successor {

@@ -2,10 +2,13 @@
 //! them, and erasures.
 
 use proofline_proto::v1::{self, command::Action, entry_core::Body};
-use proofline_verifier::{EntryIndex, Policy, decode_canonical};
+use proofline_verifier::{EndedLog, EntryIndex, Policy, decode_canonical};
 use thiserror::Error;
 
 use crate::connection::{client::Client, retry::CallError};
+
+const ACTIVATION_UNAVAILABLE: &str = "the entry is unavailable, because the node cannot read its \
+    ended log. Make that log available to the nodes, or activate the rules again";
 
 /// The node did not prove which files an entry has activated.
 #[derive(Debug, Error)]
@@ -44,6 +47,10 @@ impl Client {
     ) -> Result<Option<v1::RuleBundle>, UnprovenActivation> {
         let index = rules.rule_set.map_or(0, |set| set.activated_index);
         let error = |cause: String| UnprovenActivation { index, cause };
+        if rules.entry.is_empty() {
+            return Err(error(ACTIVATION_UNAVAILABLE.to_owned()));
+        }
+
         let proven = self
             .prove_known(policy, EntryIndex(index), rules.entry)
             .await
@@ -70,6 +77,18 @@ impl Client {
             part_indexes: Vec::new(),
             deflated,
         }))
+    }
+
+    /// Returns whether the trust policy vouches for the newest log, and for the loss at `size` before
+    /// it. A policy records a loss only with the order that two registrars have signed for it.
+    pub async fn is_loss_trusted(&self, policy: &Policy, size: u64) -> bool {
+        let known = self.known_logs();
+        let newest = known.newest_origin();
+        let policy = self.followed(policy).await;
+
+        let mut names = policy.logs().iter().map(|log| log.key.name().as_str());
+        let mut ends = policy.ended_logs(newest).map(EndedLog::end);
+        names.any(|name| name == newest) && ends.any(|end| end.is_loss() && end.size().0 == size)
     }
 
     /// Returns the next erasures of a collector's tenant. `after` is 0, or the last response's

@@ -37,6 +37,8 @@ struct FetchedMaps {
     /// `None` below apply version 7.
     selection: Option<MapSelection>,
     apply_version: u32,
+    /// The newest log at that time. A successor may have an earlier version, after a restore.
+    origin: String,
     fetched: Instant,
 }
 
@@ -107,8 +109,10 @@ impl ToolMapCache {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
+        let known = client.known_logs();
         let is_fresh = |maps: &Arc<FetchedMaps>| {
-            maps.selection.is_some() || maps.fetched.elapsed() < UPGRADE_CHECK_INTERVAL
+            maps.origin == known.newest_origin()
+                && (maps.selection.is_some() || maps.fetched.elapsed() < UPGRADE_CHECK_INTERVAL)
         };
         if let Some(maps) = cached.filter(is_fresh) {
             return Ok(maps);
@@ -132,6 +136,7 @@ impl ToolMapCache {
         let maps = Arc::new(FetchedMaps {
             selection,
             apply_version: version,
+            origin: known.newest_origin().to_owned(),
             fetched: Instant::now(),
         });
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&maps));

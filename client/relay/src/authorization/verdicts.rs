@@ -327,6 +327,7 @@ impl VerdictResolver {
                 let decision = decision_of(verdict);
                 progress.mark_reachable();
                 progress.record_entry(decision.index);
+                self.policy.refusals.record(&decision.receipt);
 
                 let findings = &decision.receipt.findings;
                 if built_in::is_among(OTHER_TENANT_KEYS, findings) {

@@ -174,7 +174,7 @@ impl Forwarder {
             match fault.cause {
                 FaultCause::StaleDirectory => return fault,
                 FaultCause::LedgerUnreachable => self.progress.mark_unreachable(),
-                FaultCause::QuotaExceeded | FaultCause::LedgerRefuses => {
+                FaultCause::QuotaExceeded | FaultCause::LedgerRefuses | FaultCause::NoVerdicts => {
                     self.progress.mark_reachable()
                 }
                 FaultCause::DiskFull | FaultCause::DiskError | FaultCause::QueueFull => {}

@@ -28,6 +28,8 @@ pub(crate) struct RuleCache {
 struct CachedRules {
     /// The entry that activated the shared rules.
     index: u64,
+    /// The newest log at that time. After a restore, its successor may have earlier rules.
+    origin: String,
     exceptions: Vec<v1::TenantExceptions>,
     set: Arc<RuleSet>,
 }
@@ -81,7 +83,9 @@ impl RuleCache {
     }
 
     async fn fetch(&self) -> Result<Option<Arc<RuleSet>>> {
+        let origin = self.client.known_logs().newest_origin().to_owned();
         let known = self.cached.lock().await.clone();
+        let known = known.filter(|known| known.origin == origin);
         let known_index = known.as_ref().map_or(0, |known| known.index);
         let Some(response) = self
             .client
@@ -98,7 +102,10 @@ impl RuleCache {
             Some(known) if known.exceptions == exceptions => {
                 return Ok(Some(Arc::clone(&known.set)));
             }
-            None if index == 0 => return Ok(None),
+            None if index == 0 => {
+                *self.cached.lock().await = None;
+                return Ok(None);
+            }
             Some(_) | None => (),
         }
 
@@ -109,6 +116,7 @@ impl RuleCache {
             };
             set.map(|set| CachedRules {
                 index: index.max(known_index),
+                origin,
                 exceptions,
                 set: Arc::new(set),
             })

@@ -1,8 +1,9 @@
 //! A tenant's tool maps: those that its configuration names, each from the log, from this release,
 //! or from a file. From apply version 7, or with `activated_tool_maps`, all others of the log too.
 //!
-//! Invariant: a map from the log is used only after its activation was proven under the trust
-//! policy, and is on disk by then.
+//! Invariants: a map from the log is used only after its activation was proven under the trust
+//! policy, and is on disk by then. The stored activation and apply version go back only after a loss
+//! that the trust policy records, and never because a node lags or lies.
 
 mod selection;
 
@@ -16,9 +17,9 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use parking_lot::{Mutex, RwLock};
-use proofline_client::{Client, Profile, read_text};
+use proofline_client::{Client, KnownLogs, Profile, read_text};
 use proofline_ledger::tool_maps_digest;
 use proofline_proto::{feature::Feature, v1};
 use proofline_tools::{MapChoice, MapSelection};
@@ -48,6 +49,7 @@ pub(crate) struct ActiveMaps {
     /// Of the log; 0 until a node has said it.
     pub(crate) apply_version: u32,
     activated_index: u64,
+    successor: Option<String>,
     /// Of the log's maps; empty if it has none.
     pub(crate) bundle_digest: Vec<u8>,
 }
@@ -69,6 +71,17 @@ struct LoggedMaps {
     activated_index: u64,
     #[prost(message, optional, tag = "3")]
     bundle: Option<v1::RuleBundle>,
+    /// The origin of the newest log at that time, unless that was the first.
+    #[prost(string, optional, tag = "4")]
+    successor: Option<String>,
+}
+
+/// Why the latest activation that a node has sent is not in use.
+#[derive(Clone, Debug)]
+struct AdoptionError {
+    message: String,
+    /// The ledger takes no call that the maps in use have read.
+    stops_calls: bool,
 }
 
 #[derive(Debug)]
@@ -87,8 +100,7 @@ pub(crate) struct ToolMaps {
     refresh_wanted: Notify,
     /// False until the cache or a node has said which maps apply.
     is_known: watch::Sender<bool>,
-    /// Why the latest activation that a node has sent is not in use.
-    adoption_error: Mutex<Option<String>>,
+    adoption_error: Mutex<Option<AdoptionError>>,
 }
 
 impl ToolMaps {
@@ -203,12 +215,17 @@ impl ToolMaps {
         client: &Client,
         collector_id: &str,
     ) -> Result<()> {
-        let mut has_maps = !self.selection().is_empty() || self.active().is_enforced();
+        let logs = client.known_logs();
+        let active = self.active();
+        let loss = logs.losses_since(active.successor.as_deref()).pop();
+
+        let mut has_maps = !self.selection().is_empty() || active.is_enforced();
         let (response, known_index) = loop {
-            let known_index = if has_maps {
-                self.active().activated_index
-            } else {
-                self.skipped_index.load(Ordering::Relaxed)
+            let known_index = match loss {
+                // The restored log may have another activation at the same index.
+                Some(_) => 0,
+                None if has_maps => active.activated_index,
+                None => self.skipped_index.load(Ordering::Relaxed),
             };
             let Some(response) = client.active_rules(collector_id, known_index).await? else {
                 return Ok(());
@@ -221,12 +238,49 @@ impl ToolMaps {
             has_maps = true;
         };
 
-        let adopted = self
-            .adopt(config, client, response, has_maps, known_index)
-            .await;
-        *self.adoption_error.lock() = adopted.as_ref().err().map(|error| format!("{error:#}"));
+        let index = activated_index(&response);
+        ensure!(
+            !logs.is_beyond_end(index),
+            "a node that was lost still responds: shut it down"
+        );
+        if index > known_index {
+            *self.activated.lock() = MapChoice::unchosen(&[], response.bundle.as_ref());
+        }
+
+        let has_other_maps =
+            index != known_index && digest(response.bundle.as_ref()) != active.bundle_digest;
+        let is_behind = index < active.activated_index
+            || (index == active.activated_index && has_other_maps)
+            || response.apply_version < active.apply_version;
+        let stops_calls = !self.is_known()
+            || response.apply_version < active.apply_version
+            || (has_other_maps && Feature::MapsInForce.is_in(response.apply_version));
+
+        let adopted = async {
+            let logged = match loss {
+                Some(size) if is_behind => LoggedMaps::after_loss(size, config, client).await?,
+                // The node lags, or the relay has not heard of a restore yet.
+                None if is_behind => return Ok(client.learn_logs().await.map(drop)?),
+                _ if active.is_current(&response, has_maps, &logs) => return Ok(()),
+                _ => LoggedMaps::cached(&self.store)?,
+            };
+            let logged = LoggedMaps {
+                successor: logs.successor().map(str::to_owned),
+                ..logged
+            };
+            self.adopt(logged, response, has_maps, config, client).await
+        };
+        let adopted = adopted.await;
+        *self.adoption_error.lock() = adopted.as_ref().err().map(|error| AdoptionError {
+            message: format!("the activated tool maps are not in use: {error:#}"),
+            stops_calls,
+        });
         adopted?;
 
+        // While no map is in use, an activation is only noted.
+        if !has_maps {
+            self.skipped_index.store(index, Ordering::Relaxed);
+        }
         self.is_known
             .send_if_modified(|is_known| !std::mem::replace(is_known, true));
         Ok(())
@@ -234,42 +288,32 @@ impl ToolMaps {
 
     /// Says that the relay decides by older maps than the log's, as after one that it cannot parse.
     pub(crate) fn outdated_warning(&self) -> Option<String> {
-        let error = self.adoption_error.lock().clone()?;
-        Some(format!("the activated tool maps are not in use: {error}"))
+        Some(self.adoption_error.lock().clone()?.message)
     }
 
-    /// Takes over the maps and the apply version of a node's response, where they are newer.
+    /// Returns why the maps keep every call from getting a verdict, if they do.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        match self.adoption_error.lock().clone() {
+            Some(error) if error.stops_calls => Some(error.message),
+            _ if self.is_known() => self.active().check().err().map(|error| error.message),
+            _ => None,
+        }
+    }
+
+    /// Stores and uses `logged`, with what is newer in a node's response.
     async fn adopt(
         &self,
-        config: &TenantConfig,
-        client: &Client,
+        mut logged: LoggedMaps,
         response: v1::GetRulesResponse,
         has_maps: bool,
-        known_index: u64,
+        config: &TenantConfig,
+        client: &Client,
     ) -> Result<()> {
         let active = self.active();
+        let index = activated_index(&response);
 
-        // While no map is in use an activation is only noted, and counts as none below.
-        let mut index = response
-            .rule_set
-            .as_ref()
-            .map_or(0, |set| set.activated_index);
-        if index > known_index {
-            *self.activated.lock() = MapChoice::unchosen(&[], response.bundle.as_ref());
-        }
-        if !has_maps {
-            self.skipped_index
-                .store(std::mem::take(&mut index), Ordering::Relaxed);
-        }
-
-        // A node that lags must not bring earlier maps back.
-        if index <= active.activated_index && response.apply_version <= active.apply_version {
-            return Ok(());
-        }
-
-        let mut logged = LoggedMaps::cached(&self.store)?;
         logged.apply_version = logged.apply_version.max(response.apply_version);
-        if index > active.activated_index {
+        if has_maps && index > logged.activated_index {
             // A claim that the maps were removed needs a proof too.
             let needs_proof = !active.bundle_digest.is_empty() || response.bundle.is_some();
             logged.bundle = if needs_proof {
@@ -321,7 +365,29 @@ pub(crate) fn local_warnings(config: &TenantConfig) -> Result<Vec<String>> {
     Ok(warnings)
 }
 
+fn activated_index(response: &v1::GetRulesResponse) -> u64 {
+    let set = response.rule_set.as_ref();
+    set.map_or(0, |set| set.activated_index)
+}
+
+/// Returns the digest of a bundle's maps; empty without a bundle.
+fn digest(bundle: Option<&v1::RuleBundle>) -> Vec<u8> {
+    bundle.map_or_else(Vec::new, |bundle| tool_maps_digest(bundle).into())
+}
+
 impl LoggedMaps {
+    /// Returns nothing to build on, if the trust policy agrees that a log was lost from `size` on.
+    async fn after_loss(size: u64, config: &TenantConfig, client: &Client) -> Result<Self> {
+        let policy = Profile::load(&config.profile)?.load_policy()?;
+        ensure!(
+            client.is_loss_trusted(&policy, size).await,
+            "the nodes say that the ledger was restored to earlier maps or an earlier apply \
+             version, and the trust policy of {} does not: give the relay the new policy",
+            config.profile.display()
+        );
+        Ok(Self::default())
+    }
+
     fn cached(store: &RelayStore) -> Result<Self> {
         let record = store.idempotency_record(CACHE_KEY)?.unwrap_or_default();
         Self::decode(record.as_slice()).context("the cached tool maps are damaged")
@@ -360,14 +426,25 @@ impl ActiveMaps {
             .tools
             .with_credentials(&own.files, &own.directories)?;
 
-        let digest = logged.bundle.as_ref().map(tool_maps_digest);
-
         Ok(Self {
             selection,
             apply_version,
             activated_index,
-            bundle_digest: digest.map_or_else(Vec::new, Vec::from),
+            successor: logged.successor.clone(),
+            bundle_digest: digest(logged.bundle.as_ref()),
         })
+    }
+
+    /// Returns whether a node's response has nothing new.
+    fn is_current(
+        &self,
+        response: &v1::GetRulesResponse,
+        has_maps: bool,
+        logs: &KnownLogs,
+    ) -> bool {
+        (!has_maps || activated_index(response) == self.activated_index)
+            && response.apply_version == self.apply_version
+            && logs.successor() == self.successor.as_deref()
     }
 
     /// Returns whether the ledger allows only calls that its maps have read.

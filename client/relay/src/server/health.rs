@@ -1,4 +1,4 @@
-//! `/v1/health`: whether the relay accepts and delivers events, and if not, why.
+//! `/v1/health`: whether the relay gets verdicts, accepts events and delivers them, and if not, why.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -45,13 +45,7 @@ impl Relay {
     pub(crate) fn health(&self) -> Response<Body> {
         let tenants = || self.tenants.values();
         let faults: Vec<_> = tenants()
-            .flat_map(|tenant| {
-                tenant
-                    .queue
-                    .faults()
-                    .into_iter()
-                    .map(|fault| (tenant.id(), fault))
-            })
+            .flat_map(|tenant| tenant.faults().into_iter().map(|it| (tenant.id(), it)))
             .collect();
         let unreachable_s = tenants()
             .filter_map(|tenant| tenant.queue.progress().unreachable_for())
@@ -60,7 +54,7 @@ impl Relay {
         let is_refusing = faults.iter().any(|(_, fault)| {
             matches!(
                 fault.cause,
-                FaultCause::QuotaExceeded | FaultCause::LedgerRefuses
+                FaultCause::QuotaExceeded | FaultCause::LedgerRefuses | FaultCause::NoVerdicts
             )
         });
 
@@ -133,7 +127,12 @@ impl Relay {
 
         // Faults on the ledger's side leave the relay healthy: events wait on its disk.
         let takes_events = !faults.iter().any(|(_, fault)| fault.cause.stops_intake());
-        let status = if takes_events && invalid_certificate.is_none() {
+        // One tenant's fault must not take the relay from the others.
+        let without_verdicts = faults
+            .iter()
+            .filter(|(_, fault)| fault.cause == FaultCause::NoVerdicts);
+        let serves_nobody = without_verdicts.count() >= tenants().count();
+        let status = if takes_events && !serves_nobody && invalid_certificate.is_none() {
             StatusCode::OK
         } else {
             StatusCode::SERVICE_UNAVAILABLE

@@ -97,14 +97,14 @@ impl Relay {
         let problems = Family::<[(&'static str, String); 2], Gauge>::default();
         registry.register(
             "problem",
-            "1 while this `cause` keeps the relay from taking or delivering events",
+            "1 while this `cause` keeps the relay from taking or delivering events, or from getting verdicts",
             problems.clone(),
         );
 
         for tenant in self.tenants.values() {
             let tenant_label = [("tenant", tenant.id().to_owned())];
 
-            let faults = tenant.queue.faults();
+            let faults = tenant.faults();
             for cause in FaultCause::ALL {
                 let labels = [
                     ("tenant", tenant.id().to_owned()),

@@ -1,4 +1,4 @@
-//! Lasting conditions that keep a relay from accepting or delivering events. `/v1/health` and the
+//! Lasting conditions that keep a relay from accepting or delivering events, or from getting verdicts. `/v1/health` and the
 //! metrics name them by their cause.
 
 use std::io::ErrorKind;
@@ -19,10 +19,12 @@ pub(crate) enum FaultCause {
     QuotaExceeded,
     /// For any other reason, such as a revoked collector.
     LedgerRefuses,
+    /// The ledger responds, but no call gets a verdict.
+    NoVerdicts,
 }
 
 impl FaultCause {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::DiskFull,
         Self::DiskError,
         Self::QueueFull,
@@ -30,6 +32,7 @@ impl FaultCause {
         Self::LedgerUnreachable,
         Self::QuotaExceeded,
         Self::LedgerRefuses,
+        Self::NoVerdicts,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -41,6 +44,7 @@ impl FaultCause {
             Self::LedgerUnreachable => "ledger_unreachable",
             Self::QuotaExceeded => "quota_exceeded",
             Self::LedgerRefuses => "ledger_refuses",
+            Self::NoVerdicts => "no_verdicts",
         }
     }
 
@@ -49,7 +53,10 @@ impl FaultCause {
     pub(crate) const fn stops_intake(self) -> bool {
         match self {
             Self::DiskFull | Self::DiskError | Self::QueueFull | Self::StaleDirectory => true,
-            Self::LedgerUnreachable | Self::QuotaExceeded | Self::LedgerRefuses => false,
+            Self::LedgerUnreachable
+            | Self::QuotaExceeded
+            | Self::LedgerRefuses
+            | Self::NoVerdicts => false,
         }
     }
 }
@@ -148,7 +155,8 @@ impl From<Fault> for ApiError {
             FaultCause::StaleDirectory => ErrorCode::StaleDirectory,
             FaultCause::LedgerUnreachable
             | FaultCause::QuotaExceeded
-            | FaultCause::LedgerRefuses => ErrorCode::LedgerAway,
+            | FaultCause::LedgerRefuses
+            | FaultCause::NoVerdicts => ErrorCode::LedgerAway,
         };
         Self::new(code, fault.message)
     }

@@ -33,6 +33,7 @@ mod scopes;
 mod self_tests;
 mod signing_in;
 mod slow;
+mod successors;
 mod telemetry;
 mod tenant_keys;
 mod tokens;

@@ -59,6 +59,12 @@ pub fn rule_sets(
         .collect()
 }
 
+/// Returns the entry that activated the rules in force.
+pub(crate) fn activated_index(store: &impl Store) -> Result<Option<EntryIndex>, StoreFault> {
+    let newest = rule_sets(store, 1)?.pop();
+    Ok(newest.map(|(summary, _)| EntryIndex(summary.activated_index)))
+}
+
 /// Returns the bundle that an entry activated, with its whole stream.
 pub fn rule_bundle(
     store: &impl Store,
@@ -71,7 +77,7 @@ pub fn rule_bundle(
 }
 
 /// Returns the active rule set as collectors get it: only its summary if entry `known_index`
-/// activated it.
+/// activated it. `entry` is empty if only an ended log has it.
 pub fn active_rules(
     store: &impl Store,
     known_index: u64,
@@ -86,7 +92,10 @@ pub fn active_rules(
             let index = EntryIndex(summary.activated_index);
             response.bundle = rule_bundle(store, index)?;
             response.rules = rules;
-            response.entry = entry::entry(store, index)?.unwrap_or_default();
+            response.entry = match super::inherited_activation(store, index)? {
+                Some(proven) => proven.entry,
+                None => entry::entry(store, index)?.unwrap_or_default(),
+            };
         }
         response.rule_set = Some(summary);
     }

@@ -55,6 +55,16 @@ pub fn logs(store: &impl Store) -> Result<Vec<v1::LogSummary>, StoreFault> {
     Ok(found)
 }
 
+/// Returns an entry with its path to the last checkpoint of its log, if it is the activation that
+/// this log has inherited.
+pub fn inherited_activation(
+    store: &impl Store,
+    index: EntryIndex,
+) -> Result<Option<v1::ProvenEntry>, StoreFault> {
+    let proven: Option<v1::ProvenEntry> = row::read(store, Table::Checkpoint, key::ACTIVATION)?;
+    Ok(proven.filter(|proven| proven.index == index.0))
+}
+
 /// Returns whether entries were lost, and responders have not confirmed the recovery yet.
 pub fn is_unconfirmed(store: &impl Store) -> Result<bool, StoreFault> {
     Ok(row::read::<HeadRow>(store, Table::Head, key::SINGLE)?.is_some_and(|head| head.unconfirmed))

@@ -353,7 +353,7 @@ impl OpenLog {
         let scope = TenantScope::from_name(&tenant_id);
         self.check_role(&caller, Rpc::GetRegistrations, scope)?;
 
-        self.read(move |view| view.registrations(&id, &passkey_operator_ids))
+        self.read(move |view| view.registrations(&tenant_id, &id, &passkey_operator_ids))
             .await
     }
 }
@@ -539,6 +539,7 @@ macro_rules! route_to_log {
                 type TraceLineageStream = LineagePageStream;
                 type ReadTenantRecordStream = TenantRecordStream;
 
+                fn get_inclusion_proof(GetInclusionProofRequest) -> GetInclusionProofResponse;
                 $(fn $call($request) -> $response;)*
             }
         }
@@ -560,7 +561,6 @@ route_to_log! {
     get_entry(GetEntryRequest) -> GetEntryResponse;
     list_sessions(ListSessionsRequest) -> ListSessionsResponse;
     list_session(ListSessionRequest) -> ListSessionResponse;
-    get_inclusion_proof(GetInclusionProofRequest) -> GetInclusionProofResponse;
     prove_own_entry(ProveOwnEntryRequest) -> ProveOwnEntryResponse;
     get_receipt(GetReceiptRequest) -> GetReceiptResponse;
     get_consistency_proof(GetConsistencyProofRequest) -> GetConsistencyProofResponse;
@@ -568,6 +568,25 @@ route_to_log! {
     get_session_proof(GetSessionProofRequest) -> GetSessionProofResponse;
     get_facts(GetFactsRequest) -> GetFactsResponse;
     get_registrations(GetRegistrationsRequest) -> GetRegistrationsResponse;
+}
+
+impl LogRouter {
+    /// The activation of the rules stays provable after its log has left the nodes.
+    async fn get_inclusion_proof(
+        &self,
+        request: Request<GetInclusionProofRequest>,
+    ) -> Result<GetInclusionProofResponse, Status> {
+        if let Self::Node(api) = self
+            && let Some(proof) = api.inherited_proof(EntryIndex(request.get_ref().index))?
+        {
+            let caller = caller(&request)?;
+            api.check_role(&caller, Rpc::GetInclusionProof, TenantScope::Everything)?;
+            return Ok(proof);
+        }
+
+        let log = self.open_for(&request).await?;
+        log.get_inclusion_proof(request).await
+    }
 }
 
 /// Returns whether an entry activates rules, or holds a part of their text.

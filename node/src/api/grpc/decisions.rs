@@ -82,7 +82,15 @@ impl NodeContext {
                 rules.exceptions = Vec::from_iter(listing::exceptions_of(applied, &tenant)?);
                 Ok(rules)
             };
-            return self.read_applied(read).await;
+            let mut rules = self.read_applied(read).await?;
+
+            let activated = rules.rule_set.as_ref().map(|set| set.activated_index);
+            if let Some(index) = activated.filter(|index| *index != request.known_index)
+                && rules.entry.is_empty()
+            {
+                rules.entry = self.activation_in_ended_log(EntryIndex(index)).await;
+            }
+            return Ok(rules);
         }
 
         // Rules apply to the events of every tenant, so a role for any tenant suffices.

@@ -1,8 +1,8 @@
 //! Serves requests from logs that have ended.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use proofline_ledger::{EntryIndex, Lane, PreparedItem, Refusal, listing};
+use proofline_ledger::{EntryIndex, Lane, LogHash, PreparedItem, Refusal, TreeHash as _, listing};
 use proofline_proto::{
     Reason, logs,
     peer::{Item, ProposeResponse, item, propose_response::Outcome},
@@ -16,6 +16,9 @@ use super::{
     status::{log_ended, log_not_here, refusal_status, refused, retryable_status},
 };
 use crate::storage::state::{EndedLog, StateDb};
+
+/// How long a collector's request for the rules waits for an ended log, which may be on a mount.
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl NodeContext {
     pub(super) async fn ended_log(&self, log: u32) -> Result<Arc<EndedLog>, Status> {
@@ -56,6 +59,39 @@ impl NodeContext {
                 .unwrap_or_default())
         })
         .await
+    }
+
+    /// Returns the entry of an activation; empty if its log cannot be read here. That is no error,
+    /// because a collector that needs no proof must still get the rules.
+    pub(super) async fn activation_in_ended_log(&self, index: EntryIndex) -> Vec<u8> {
+        match tokio::time::timeout(ACTIVATION_TIMEOUT, self.entry_in_any_log(index)).await {
+            Ok(Ok(entry)) => entry,
+            Ok(Err(_)) | Err(_) => Vec::new(),
+        }
+    }
+
+    /// Proves the activation that the newest log has inherited, if the entry's own log is not here.
+    pub(super) fn inherited_proof(
+        &self,
+        index: EntryIndex,
+    ) -> Result<Option<v1::GetInclusionProofResponse>, Status> {
+        let newest = self.state.view();
+        let log = logs::log_of(index.0);
+        if log >= newest.log() || self.state.ended().before(newest.log()).contains(&log) {
+            return Ok(None);
+        }
+
+        let proven = listing::inherited_activation(&*newest, index).map_err(fault)?;
+        let successor = listing::genesis(&*newest, log + 1).map_err(fault)?;
+        let end = successor.and_then(|genesis| genesis.predecessor);
+        Ok(proven
+            .zip(end)
+            .map(|(proven, end)| v1::GetInclusionProofResponse {
+                index: index.0,
+                leaf_hash: LogHash::leaf(&proven.entry).0.to_vec(),
+                log_path: proven.log_path,
+                checkpoint: end.checkpoint,
+            }))
     }
 
     /// Handles an item that is not signed for the newest log. If an ended log accepted it, the
