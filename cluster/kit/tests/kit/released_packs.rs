@@ -47,5 +47,5 @@ fn packs_of_the_release_get_its_verdict() {
     let mut changed = AuditFile::read(&packs[0]);
     changed.members.get_mut("tables/changes.csv").unwrap()[0] ^= 1;
     changed.write(&packs[0]);
-    assert_eq!(verdict(&packs[0])["exit_code"], "3");
+    assert_eq!(verdict(&packs[0])["exit_code"], 3);
 }
