@@ -2,6 +2,7 @@
 
 pub(crate) mod body_budget;
 pub(crate) mod compression;
+mod gemini_parts;
 pub(crate) mod json_scan;
 pub(crate) mod report_body;
 pub(crate) mod request;

@@ -1,19 +1,20 @@
-//! JSON paths into a call's arguments and result, and templates that interpolate them.
+//! JSON paths into a call's arguments and result.
+
+mod rows;
+mod template;
 
 use serde::Deserialize;
 use serde_json::Value;
 use thiserror::Error;
 
-use crate::{
-    pseudonym::Pseudonyms,
-    workspace::{FilePath, PATH_BYTES_MAX, Workspace},
+pub(crate) use self::{
+    rows::{Join, Row},
+    template::{SubjectMapper, Template},
 };
+use crate::{result, workspace::Workspace};
 
 /// Longest value that enters an event, in bytes: what is longer is content, not a name.
 const VALUE_BYTES_MAX: usize = 256;
-
-/// The most texts that lists in one template expand to.
-const EXPANSIONS_MAX: usize = 100_000;
 
 /// An invalid JSON path or template.
 #[derive(Debug, Error, PartialEq, Eq)]
@@ -114,16 +115,39 @@ impl JsonPath {
         }
     }
 
+    /// Returns the value that the path begins at, and the steps from there.
+    ///
+    /// Some servers and frameworks wrap a result as `{"result": ...}`, and others do not. So a path
+    /// finds its values with that step or without it.
+    fn start<'a>(&self, call: &CallValues<'a>) -> Option<(&'a Value, &[String])> {
+        let steps = self.steps.as_slice();
+        let root = match self.root {
+            PathRoot::Arguments => return Some((call.arguments, steps)),
+            PathRoot::Match => return Some((call.matched?, steps)),
+            PathRoot::Result => call.result?,
+            PathRoot::Known => call.known?,
+        };
+
+        let inner_steps = result::steps_in_wrapper(steps);
+        if let Some(inner) = result::unwrapped(root) {
+            return Some((inner, inner_steps.unwrap_or(steps)));
+        }
+
+        // `result.result` may also mean a member that this record lacks.
+        let lacks_wrapper = |rest: &&[String]| {
+            (root.is_array() || !rest.is_empty()) && !has_first_step(root, steps)
+        };
+        Some((root, inner_steps.filter(lacks_wrapper).unwrap_or(steps)))
+    }
+
     /// Returns every value at the place.
     pub(crate) fn values<'a>(&self, call: &CallValues<'a>) -> Vec<&'a Value> {
-        let root = match self.root {
-            PathRoot::Arguments => Some(call.arguments),
-            PathRoot::Result => call.result,
-            PathRoot::Known => call.known,
-            PathRoot::Match => call.matched,
+        let Some((root, steps)) = self.start(call) else {
+            return Vec::new();
         };
-        let mut found: Vec<&Value> = root.into_iter().collect();
-        for step in &self.steps {
+
+        let mut found = vec![root];
+        for step in steps {
             found = found
                 .into_iter()
                 .flat_map(|value| inside(value, step))
@@ -188,13 +212,21 @@ impl JsonPath {
         })
     }
 
-    /// Returns the texts, numbers and flags at the place that are short enough to be names.
-    pub(crate) fn names(&self, call: &CallValues<'_>) -> Vec<String> {
-        self.elements(call)
-            .into_iter()
-            .filter_map(scalar)
-            .filter(|text| is_name(text))
-            .collect()
+    /// Returns whether its first step leads anywhere.
+    pub(crate) fn has_first_step(&self, call: &CallValues<'_>) -> bool {
+        self.start(call)
+            .is_some_and(|(root, steps)| has_first_step(root, steps))
+    }
+
+    /// Returns whether a list or an object on the way has data, and none that the path can read.
+    pub(crate) fn misses_data(&self, call: &CallValues<'_>) -> bool {
+        self.start(call)
+            .is_some_and(|(root, steps)| misses_data(root, steps))
+    }
+
+    /// Returns a row for each value at the place, with `?` unless it is short enough to be a name.
+    pub(crate) fn names(&self, call: &CallValues<'_>) -> Vec<Row> {
+        self.rows(call, |value| scalar(value).filter(|text| is_name(text)))
     }
 
     /// Returns every text at the place, also inside of structures.
@@ -233,24 +265,38 @@ fn scalar(value: &Value) -> Option<String> {
     }
 }
 
-/// Returns a file's one name. One that is too long keeps its end, which rules may still deny.
-fn path_name(path: &str, workspace: &Workspace) -> String {
-    let name = workspace.spell(path).replace(char::is_control, "?");
-    if name.len() <= PATH_BYTES_MAX {
-        return name;
-    }
-
-    let (_, end) = name.split_at(name.ceil_char_boundary(name.len() - VALUE_BYTES_MAX));
-    format!("?{end}")
-}
-
-/// Returns whether a path's name may lack its beginning, on which a rule may depend.
-fn may_be_cut(path: &str, workspace: &Workspace) -> bool {
-    workspace.is_too_deep(path) || workspace.spell(path).len() > PATH_BYTES_MAX
-}
-
 fn is_name(text: &str) -> bool {
     !text.is_empty() && text.len() <= VALUE_BYTES_MAX && !text.chars().any(char::is_control)
+}
+
+fn has_first_step(root: &Value, steps: &[String]) -> bool {
+    steps
+        .first()
+        .is_some_and(|step| !inside(root, step).is_empty())
+}
+
+fn misses_data(value: &Value, steps: &[String]) -> bool {
+    let is_structure = |value: &Value| value.is_array() || value.is_object();
+    match (value, steps) {
+        (Value::Array(items), []) => items
+            .iter()
+            .any(|item| is_structure(item) && !result::is_empty(item)),
+        // Single elements may lack a member, so one that can be read is enough.
+        (Value::Array(items), [step, ..]) if step.parse::<isize>().is_err() => {
+            let mut filled = items.iter().filter(|it| !result::is_empty(it)).peekable();
+            filled.peek().is_some() && filled.all(|it| !is_structure(it) || misses_data(it, steps))
+        }
+        (Value::Array(_) | Value::Object(_), [step, rest @ ..]) => {
+            match inside(value, step).first() {
+                Some(member) => misses_data(member, rest),
+                None => value.is_object() && !result::is_empty(value),
+            }
+        }
+        (Value::Object(_), []) => !result::is_empty(value),
+        // JSON that was cut off, or encoded once more.
+        (Value::String(text), _) => result::looks_like_json(text),
+        (Value::Null | Value::Bool(_) | Value::Number(_), _) => false,
+    }
 }
 
 fn inside<'a>(value: &'a Value, step: &str) -> Vec<&'a Value> {
@@ -272,237 +318,12 @@ fn inside<'a>(value: &'a Value, step: &str) -> Vec<&'a Value> {
     }
 }
 
-/// A string with JSON paths in braces. `{subject(PATH)}` expands to the subject of the user named
-/// there, and `{path(PATH)}` to a normalized file path.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "String")]
-pub(crate) struct Template {
-    pieces: Vec<TemplatePart>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum TemplatePart {
-    Text(String),
-    Value(JsonPath),
-    Subject(JsonPath),
-    Path(JsonPath),
-}
-
-/// The texts of a template.
-pub(crate) struct Expansion<'t> {
-    pub(crate) texts: Vec<String>,
-    /// The first place whose value cannot be a name, or is ambiguous.
-    pub(crate) unreadable: Option<&'t JsonPath>,
-}
-
-/// Maps the users named in a call to subjects.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SubjectMapper<'a> {
-    pub(crate) issuer: &'a str,
-    pub(crate) pseudonyms: &'a Pseudonyms,
-    pub(crate) keeps: fn(&str) -> bool,
-}
-
-impl SubjectMapper<'_> {
-    pub(crate) fn subject(&self, user: &str) -> String {
-        if (self.keeps)(user) {
-            user.to_owned()
-        } else {
-            self.pseudonyms.subject(self.issuer, user)
-        }
-    }
-}
-
-impl TryFrom<String> for Template {
-    type Error = JsonPathError;
-
-    fn try_from(text: String) -> Result<Self, JsonPathError> {
-        let mut pieces = Vec::new();
-        let mut rest = text.as_str();
-        while let Some((before, from)) = rest.split_once('{') {
-            let (place, after) = from
-                .split_once('}')
-                .ok_or_else(|| JsonPathError::OpenBrace(text.clone()))?;
-            pieces.push(TemplatePart::Text(before.to_owned()));
-            pieces.push(
-                match place
-                    .split_once('(')
-                    .and_then(|(how, rest)| Some((how, rest.strip_suffix(')')?)))
-                {
-                    Some(("subject", user)) => TemplatePart::Subject(user.to_owned().try_into()?),
-                    Some(("path", path)) => TemplatePart::Path(path.to_owned().try_into()?),
-                    Some(_) | None => TemplatePart::Value(place.to_owned().try_into()?),
-                },
-            );
-            rest = after;
-        }
-        pieces.push(TemplatePart::Text(rest.to_owned()));
-        Ok(Self { pieces })
-    }
-}
-
-impl Template {
-    /// Returns the text; none unless every place of it has one readable value.
-    pub(crate) fn fill(
-        &self,
-        call: &CallValues<'_>,
-        subjects: SubjectMapper<'_>,
-    ) -> Option<String> {
-        let Expansion {
-            mut texts,
-            unreadable,
-        } = self.fill_all(call, subjects);
-        texts
-            .pop()
-            .filter(|_| texts.is_empty() && unreadable.is_none())
-    }
-
-    /// Returns one text for each element of the lists that it names; none if a place has no value.
-    /// Lists of one length are read side by side. A value that cannot be a name becomes `?`.
-    pub(crate) fn fill_all(
-        &self,
-        call: &CallValues<'_>,
-        subjects: SubjectMapper<'_>,
-    ) -> Expansion<'_> {
-        self.expand(call, subjects, |path| path_name(path, call.workspace))
-    }
-
-    /// Returns the files that a `file:` URI names.
-    pub(crate) fn files(
-        &self,
-        call: &CallValues<'_>,
-        subjects: SubjectMapper<'_>,
-    ) -> Vec<FilePath> {
-        let uris = self.expand(call, subjects, str::to_owned).texts;
-        let written = uris.iter().filter_map(|uri| uri.strip_prefix("file:"));
-        written.map(|path| call.workspace.resolve(path)).collect()
-    }
-
-    fn expand(
-        &self,
-        call: &CallValues<'_>,
-        subjects: SubjectMapper<'_>,
-        spell: impl Fn(&str) -> String,
-    ) -> Expansion<'_> {
-        let mut texts = vec![String::new()];
-        let mut unreadable = None;
-        for piece in &self.pieces {
-            let path = match piece {
-                TemplatePart::Text(text) => {
-                    texts.iter_mut().for_each(|so_far| so_far.push_str(text));
-                    continue;
-                }
-                TemplatePart::Value(path)
-                | TemplatePart::Subject(path)
-                | TemplatePart::Path(path) => path,
-            };
-
-            let read = |value: &Value| match piece {
-                TemplatePart::Path(_) => value.as_str().map(&spell),
-                TemplatePart::Subject(_) => scalar(value)
-                    .filter(|user| is_name(user))
-                    .map(|user| subjects.subject(&user)),
-                TemplatePart::Value(_) | TemplatePart::Text(_) => {
-                    scalar(value).filter(|text| is_name(text))
-                }
-            };
-            let elements = if path.is_missing(call) {
-                Vec::new()
-            } else {
-                path.elements(call)
-            };
-            let mut written = elements.iter().filter_map(|value| value.as_str());
-            let has_cut_path = matches!(piece, TemplatePart::Path(_))
-                && written.any(|text| may_be_cut(text, call.workspace));
-
-            // Lists of different lengths multiply, so the caller could otherwise make the expansion
-            // huge.
-            let is_too_many = texts.len() != elements.len()
-                && texts.len().saturating_mul(elements.len()) > EXPANSIONS_MAX;
-            let values: Vec<_> = if is_too_many {
-                vec![None]
-            } else {
-                elements.into_iter().map(read).collect()
-            };
-            if values.contains(&None) || has_cut_path || path.is_ambiguous(call) {
-                unreadable = unreadable.or(Some(path));
-            }
-
-            let join = |text: &String, value: &Option<String>| {
-                format!("{text}{}", value.as_deref().unwrap_or("?"))
-            };
-            texts = match texts.len() == values.len() {
-                true => texts
-                    .iter()
-                    .zip(&values)
-                    .map(|(text, value)| join(text, value))
-                    .collect(),
-                false => texts
-                    .iter()
-                    .flat_map(|text| values.iter().map(move |value| join(text, value)))
-                    .collect(),
-            };
-        }
-        Expansion { texts, unreadable }
-    }
-
-    /// Returns the places in the call's arguments.
-    pub(crate) fn arguments(&self) -> impl Iterator<Item = &JsonPath> {
-        self.paths().filter(|path| path.root == PathRoot::Arguments)
-    }
-
-    pub(crate) fn paths(&self) -> impl Iterator<Item = &JsonPath> {
-        self.pieces.iter().filter_map(|piece| match piece {
-            TemplatePart::Value(path) | TemplatePart::Subject(path) | TemplatePart::Path(path) => {
-                Some(path)
-            }
-            TemplatePart::Text(_) => None,
-        })
-    }
-
-    /// Returns the text with `?` for every value.
-    pub(crate) fn without_values(&self) -> String {
-        self.pieces
-            .iter()
-            .map(|piece| {
-                if let TemplatePart::Text(text) = piece {
-                    text
-                } else {
-                    "?"
-                }
-            })
-            .collect()
-    }
-
-    /// Returns whether some values could give a text.
-    pub(crate) fn may_be(&self, text: &str) -> bool {
-        proofline_format::matches_glob(&self.without_values().replace('?', "*"), text)
-    }
-
-    /// Tells whether the text can be made before there is a result.
-    pub(crate) fn is_of_intent(&self) -> bool {
-        self.pieces.iter().all(|piece| match piece {
-            TemplatePart::Text(_) => true,
-            TemplatePart::Value(path) | TemplatePart::Subject(path) | TemplatePart::Path(path) => {
-                path.root != PathRoot::Result
-            }
-        })
-    }
-
-    /// Returns the places that name users.
-    pub(crate) fn users(&self) -> impl Iterator<Item = &JsonPath> {
-        self.pieces.iter().filter_map(|piece| match piece {
-            TemplatePart::Subject(path) => Some(path),
-            TemplatePart::Text(_) | TemplatePart::Value(_) | TemplatePart::Path(_) => None,
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::pseudonym::Pseudonyms;
 
     fn place(text: &str) -> JsonPath {
         text.to_owned().try_into().unwrap()

@@ -47,6 +47,7 @@ mod effects;
 mod enums;
 mod hints;
 mod json_path;
+mod long_numbers;
 mod map;
 mod name;
 mod nosql;
@@ -75,6 +76,7 @@ pub use classifier::{
 pub use draft::draft_map;
 pub use hints::ToolHints;
 pub use json_path::differs_only_in_case;
+pub use long_numbers::{parse_exact, quote_long_numbers};
 pub use map::ToolMap;
 pub use name::without_server;
 pub use origin::{ResultText, SearchableText, SessionText, SessionTexts};

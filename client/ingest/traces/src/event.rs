@@ -5,7 +5,10 @@ mod checks;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use proofline_proto::v1::{self, event::Body};
+use proofline_proto::{
+    content::PROMPT,
+    v1::{self, event::Body},
+};
 use proofline_tools::{CallClassifier, Pseudonyms, ToolMap, Workspace};
 
 use crate::{
@@ -15,6 +18,7 @@ use crate::{
     first_release,
     fold::fold,
     instance::ExporterId,
+    messages,
     phase::{SpanPhase, event_id},
     raw::{InputPosition, Signal, SpanId, TraceId},
     span::{DeferredLink, Span},
@@ -376,16 +380,24 @@ impl<'a> EventDraft<'a> {
     }
 
     fn with(mut self, span: &Span, fields: &[(Field, &'static str)]) -> Self {
-        let text = |field: Field| match span.get(field)? {
-            serde_json::Value::String(text) => Some(text.clone()),
-            value => Some(value.to_string()),
+        let text = |field: Field, name: &str| {
+            let text = match span.get(field)? {
+                serde_json::Value::String(text) => text.clone(),
+                value => value.to_string(),
+            };
+            match field {
+                // A person may paste anything into a prompt.
+                Field::InputMessages if name != PROMPT => messages::user_text(&text),
+                Field::OutputMessages => messages::without_transcript(&text),
+                _ => Some(text),
+            }
         };
         self.content = fields
             .iter()
             .filter_map(|(field, name)| {
                 Some(EventContent {
                     name,
-                    text: text(*field)?,
+                    text: text(*field, name)?,
                 })
             })
             .collect();

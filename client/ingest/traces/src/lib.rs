@@ -43,6 +43,7 @@ mod fold;
 mod instance;
 mod live;
 mod log;
+mod messages;
 mod phase;
 mod raw;
 mod read;

@@ -3,7 +3,7 @@
 
 mod python;
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 /// Reads the structure in a text, if there is one; anything else stays as it is.
 pub(crate) fn read(value: Value) -> Value {
@@ -50,10 +50,12 @@ pub(crate) fn arguments(value: Value) -> Value {
     Value::Object(members)
 }
 
-/// Returns what a tool gave back, without what a framework wraps around it.
+/// Returns what a tool gave back, without what a framework wraps around it, and with MCP's names for
+/// its blocks.
 pub(crate) fn result(value: Value) -> Value {
     let members = match read(value) {
         Value::Object(members) => members,
+        Value::Array(items) => return renamed_blocks(&items).unwrap_or(Value::Array(items)),
         other => return other,
     };
     let wrappers: [(&[&str], &str); 4] = [
@@ -70,8 +72,30 @@ pub(crate) fn result(value: Value) -> Value {
     let members = Value::Object(members);
     match inside.and_then(|inside| members.pointer(inside)) {
         Some(inside) => result(inside.clone()),
+        None if members.get("type").is_some() => {
+            renamed_blocks(std::slice::from_ref(&members)).unwrap_or(members)
+        }
         None => members,
     }
+}
+
+/// Returns `None` unless all items are blocks of text or JSON, as Strands and OpenAI write them.
+fn renamed_blocks(items: &[Value]) -> Option<Value> {
+    let renamed = |item: &Value| {
+        let members = item.as_object()?;
+        let kind = members.get("type").and_then(Value::as_str);
+        let text = if is_made_of(members, &["json"], &[]) {
+            members.get("json")?.to_string()
+        } else if is_made_of(members, &["text"], &["type"])
+            && matches!(kind, None | Some("text" | "input_text"))
+        {
+            members.get("text")?.as_str()?.to_owned()
+        } else {
+            return None;
+        };
+        Some(json!({ "type": "text", "text": text }))
+    };
+    items.iter().map(renamed).collect()
 }
 
 fn is_made_of(members: &Map<String, Value>, all: &[&str], some: &[&str]) -> bool {

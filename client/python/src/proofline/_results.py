@@ -1,18 +1,18 @@
-"""Unwraps the results of frameworks' tools where that loses nothing: the tool maps of
-older relays need it.
+"""Puts what a framework's tool gave back into the terms of the relay.
 
-Any other result is sent whole, and the relay reads it. An exception gives only a status
-and its type.
+Only the relay reads a result. An adapter just renames its framework's content blocks
+into MCP's. An exception gives only a status and its type.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable
 from typing import Any
 
-MCP_RESULT_MEMBERS = {"content", "structuredContent", "isError", "resultType", "_meta"}
+from ._json import encodable_result
+
 _ABANDONED = (asyncio.CancelledError, TimeoutError)
 
 
@@ -29,67 +29,24 @@ def failed(error: BaseException) -> dict[str, Any]:
     return {"status": status, "error_type": type(error).__name__}
 
 
-def parsed(text: Any) -> Any:
-    """Parse a text that holds a JSON object or list. Return anything else as it is."""
-    value = _loaded(text)
-    return (
-        value
-        if isinstance(value, (dict, list)) and not _resembles_mcp_result(value)
-        else text
-    )
+def mcp_result(blocks: Iterable[Any], structured: Any = None) -> dict[str, Any]:
+    """Return an MCP result. Its second member tells it from a tool's own object."""
+    return {"content": list(blocks), "structuredContent": structured}
 
 
-def unwrapped(result: Mapping[str, Any]) -> Any:
-    """Return an MCP result's structured content or texts, or all of it if it has more
-    than these.
-    """
-    texts, structured = texts_of(result["content"]), result.get("structuredContent")
-    if result.get("isError") or texts is None or _resembles_mcp_result(structured):
-        return result
-    if structured:
-        return structured if not texts or repeats(texts, structured) else result
-    return parsed(texts[0]) if len(texts) == 1 else [parsed(text) for text in texts]
+def text_block(value: Any) -> dict[str, Any]:
+    """Return the block of a text, or of a value that the model reads as JSON."""
+    text = value if isinstance(value, str) else json.dumps(encodable_result(value))
+    return {"type": "text", "text": text}
 
 
-def texts_of(blocks: Any) -> list[str] | None:
-    """Return the texts of a list of content blocks, unless it has anything else."""
-    if isinstance(blocks, list) and all(
-        isinstance(it, dict) and it.get("type") == "text" for it in blocks
-    ):
-        return [block.get("text", "") for block in blocks]
-    return None
+def media_block() -> dict[str, Any]:
+    """Return the block of an image, a sound or a file. The relay reads no such data."""
+    return {"type": "resource", "resource": {"blob": ""}}
 
 
-def repeats(texts: list[str], structured: Any) -> bool:
-    """Return whether the texts only repeat the structured content.
-
-    Servers wrap a value that is not an object as `{"result": ...}`.
-    """
-    forms = [[structured]]
-    if isinstance(structured, dict) and list(structured) == ["result"]:
-        value = structured["result"]
-        forms += [[value], value] if isinstance(value, list) else [[value]]
-    return any(
-        len(items) == len(texts)
-        and all(
-            item in (text, _loaded(text))
-            for item, text in zip(items, texts, strict=False)
-        )
-        for items in forms
-    )
-
-
-def _loaded(text: Any) -> Any:
-    try:
-        return json.loads(text) if isinstance(text, str) else text
-    except ValueError, RecursionError:
-        return text
-
-
-def _resembles_mcp_result(value: Any) -> bool:
-    """The relay would unwrap such a value again, so whoever wrote it could have a read
-    recorded as failed.
-    """
-    if not isinstance(value, dict) or not value.keys() <= MCP_RESULT_MEMBERS:
-        return False
-    return "structuredContent" in value or isinstance(value.get("content"), list)
+def renamed(block: dict[str, Any]) -> dict[str, Any]:
+    """Rename a block that has its text in a member `text`, or a value in `json`."""
+    name = next((it for it in ("text", "json") if it in block), None)
+    is_text = name is not None and block.get("type", name) == name
+    return text_block(block[name]) if name and is_text else media_block()

@@ -16,9 +16,10 @@ from ._arguments import as_received, signature_of, with_schema_defaults
 from ._call import Call, enclosing_call
 from ._core import Guard, Translation, approval_request, inherited, server_name
 from ._loop import in_thread, succeeded
-from ._results import parsed
+from ._results import mcp_result, media_block
 
 try:
+    from google.adk.flows.llm_flows import functions
     from google.adk.plugins import BasePlugin
     from google.adk.plugins.plugin_manager import PluginManager
 except ImportError as missing:
@@ -125,12 +126,25 @@ async def _run(
         # The result alone proves nothing: a tool may return what a stranger wrote.
         if isinstance(result, dict) and "error" in result and _rejects(tool, arguments):
             return {"status": "failed", "result": result}
-        return succeeded(parsed(result))
+        return succeeded(_of_server(result) if of_server else _of_function(result))
 
     confirmation = context.tool_confirmation
     if pause and confirmation is not None and not confirmation.confirmed:
         return {"error": "The user did not confirm this call."}
     return await guard._arun(call, handler, Translation(on_refusal, on_result))
+
+
+def _of_server(result: Any) -> Any:
+    """The kit puts the message of an exception into an object of its own."""
+    is_message = isinstance(result, dict) and result.keys() == {"error"}
+    return result["error"] if is_message else result
+
+
+def _of_function(result: Any) -> Any:
+    """Older kits show the model no media from a result."""
+    extract = getattr(functions, "_extract_multimodal_parts", None)
+    rest, media = extract(result) if extract else (result, None)
+    return mcp_result([media_block()], rest) if media else result
 
 
 def _server(tool: Any) -> str | None:

@@ -18,7 +18,7 @@ from ._core import Guard, Translation, approval_request, inherited
 from ._encoding import Encoders
 from ._loop import in_thread
 from ._relay import Relay
-from ._results import failed, parsed, repeats, texts_of
+from ._results import failed, mcp_result, renamed, text_block
 
 try:
     from langchain.agents.middleware import AgentMiddleware, ToolCallRequest
@@ -318,23 +318,22 @@ def _on_result(returned: list[Any], result: Any) -> dict[str, Any]:
     """Return the outcome. A tool can also fail by returning an error message."""
     if not isinstance(result, ToolMessage):
         return {"status": "succeeded", "result": result}
-    content = (
-        returned[-1]
-        if returned and not isinstance(returned[-1], ToolMessage)
-        else result.content
+
+    content, artifact = result.content, result.artifact
+    has_blocks = isinstance(content, list) and all(
+        isinstance(it, dict) for it in content
     )
-    if isinstance(result.artifact, dict) and "structured_content" in result.artifact:
+    blocks = map(renamed, content) if has_blocks else [text_block(content)]
+    if isinstance(artifact, dict) and "structured_content" in artifact:
         # LangChain has taken an MCP result apart.
-        texts, structured = (
-            texts_of(content) or [],
-            result.artifact["structured_content"],
-        )
-        if len(texts) != 1 or not repeats(texts, structured):
-            content = {"content": content, "structuredContent": structured}
-    return {
-        "status": "failed" if result.status == "error" else "succeeded",
-        "result": parsed(content),
-    }
+        content = mcp_result(blocks, artifact["structured_content"])
+    elif has_blocks:
+        content = mcp_result(blocks)
+    elif returned and not isinstance(returned[-1], ToolMessage):
+        content = returned[-1]
+
+    status = "failed" if result.status == "error" else "succeeded"
+    return {"status": status, "result": content}
 
 
 def _on_error(error: BaseException) -> dict[str, Any]:

@@ -26,7 +26,7 @@ from ._core import Guard, Translation, inherited, run_allowed
 from ._json import encodable
 from ._loop import authorized, in_thread, succeeded
 from ._relay import Relay
-from ._results import unwrapped
+from ._results import mcp_result, renamed
 from ._spans import mark_paused
 from ._unguarded import check_listed
 
@@ -35,6 +35,7 @@ try:
         AgentBase,
         FunctionTool,
         Handoff,
+        ItemHelpers,
         ToolGuardrailFunctionOutput,
         ToolInputGuardrail,
         ToolInputGuardrailData,
@@ -239,7 +240,7 @@ class _Installer:
             # Outside this function, the SDK turns the tool's exceptions into text.
             guarded.on_invoke_tool = copy.copy(invoker)
             guarded.on_invoke_tool._invoke_tool_impl = _reporting(
-                invoker._invoke_tool_impl, succeeded
+                invoker._invoke_tool_impl, _on_result
             )
             if self._pause and not callable(tool.needs_approval):
                 # With this, the SDK would interrupt any call whose arguments it
@@ -247,7 +248,7 @@ class _Installer:
                 wrapper = guarded.on_invoke_tool._invoke_tool_impl
                 vars(wrapper).pop("__agents_prepare_arguments__", None)
         elif not hasattr(invoker, "__agents_bind_function_tool__"):
-            guarded.on_invoke_tool = _reporting(invoker, succeeded)
+            guarded.on_invoke_tool = _reporting(invoker, _on_result)
 
         # The SDK's other invokers hide failures, so their outcomes stay unknown.
         guarded.tool_input_guardrails = self._guardrails(
@@ -507,12 +508,21 @@ def _reporting(
     return reporting
 
 
+def _on_result(result: Any) -> dict[str, Any]:
+    """Return the outcome. A function may return content blocks instead of a value."""
+    is_block = ItemHelpers._maybe_get_output_as_structured_function_output
+    parts = result if isinstance(result, (list, tuple)) else [result]
+    if not parts or not all(map(is_block, parts)):
+        return succeeded(result)
+    return succeeded(mcp_result(renamed(encodable(part)) for part in parts))
+
+
 def _on_server_result(result: Any) -> dict[str, Any]:
     """Return the outcome. An MCP tool reports a failure in its result."""
     envelope = encodable(result)
     return {
         "status": "failed" if envelope.get("isError") else "succeeded",
-        "result": unwrapped(envelope),
+        "result": mcp_result(envelope["content"], envelope.get("structuredContent")),
     }
 
 

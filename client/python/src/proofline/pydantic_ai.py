@@ -21,13 +21,14 @@ from ._call import Call, active, current_call, enclosing_call
 from ._core import Guard, Translation, approval_request, inherited, server_name
 from ._json import encodable
 from ._loop import in_thread, succeeded
-from ._results import failed, parsed
+from ._results import failed, mcp_result, media_block, text_block
 from ._session import is_in_plain_thread
 
 try:
     from pydantic_ai import Agent, ModelRetry, ToolReturn, _output
     from pydantic_ai.capabilities import AbstractCapability
     from pydantic_ai.exceptions import ApprovalRequired, CallDeferred, ToolFailed
+    from pydantic_ai.messages import is_multi_modal_content
     from pydantic_ai.tool_manager import ToolManager
     from pydantic_ai.toolsets import FunctionToolset
     from pydantic_ai.toolsets.function import FunctionToolsetTool
@@ -150,10 +151,19 @@ def _arguments(sent: Any, received: dict[str, Any], schema: dict[str, Any]) -> A
 
 def _on_result(result: Any) -> dict[str, Any]:
     # The metadata of a `ToolReturn` is the application's, and the model never reads it.
+    beside: list[Any] = []
     if isinstance(result, ToolReturn):
-        value, content = result.return_value, result.content
-        result = {"return_value": value, "content": content} if content else value
-    return succeeded(parsed(result))
+        result, content = result.return_value, result.content or []
+        beside = [content] if isinstance(content, str) else list(content)
+
+    parts = result if isinstance(result, list) else [result]
+    if any(map(is_multi_modal_content, parts)):
+        return succeeded(mcp_result(map(_block, [*parts, *beside])))
+    return succeeded(mcp_result(map(_block, beside), result) if beside else result)
+
+
+def _block(part: Any) -> dict[str, Any]:
+    return media_block() if is_multi_modal_content(part) else text_block(part)
 
 
 def _on_error(error: BaseException) -> dict[str, Any]:
@@ -233,7 +243,7 @@ def _follow_servers() -> None:
 
         return await run.enter(
             handler,
-            lambda result: _on_result(mcp._map_mcp_call_tool_result(result)),
+            lambda it: succeeded(mcp_result(it.content, it.structured_content)),
             tool=name,
             alias=run.call.tool,
             server=toolset._explicit_id or server_name(toolset),

@@ -14,7 +14,7 @@ from ._call import Call, enclosing_call
 from ._core import Guard, approval_request, inherited, server_name
 from ._generators import Items, streamed
 from ._loop import authorized
-from ._results import failed, parsed
+from ._results import failed, mcp_result, renamed
 
 try:
     from strands.interrupt import InterruptException
@@ -176,15 +176,8 @@ def _outcome(event: Any) -> dict[str, Any]:
         # An MCP server may finish the call all the same.
         return {"status": "unknown"}
 
-    blocks = [
-        parsed(block["text"]) if "text" in block else block.get("json", block)
-        for block in event.tool_result["content"]
-    ]
-    result = blocks[0] if len(blocks) == 1 else blocks
-    structured = event.tool_result.get("structuredContent")
-    if structured is not None and structured != result:
-        result = [*blocks, structured]
-
+    blocks = map(renamed, event.tool_result["content"])
+    result = mcp_result(blocks, event.tool_result.get("structuredContent"))
     is_failed = event.tool_result["status"] == "error"
     return {"status": "failed" if is_failed else "succeeded", "result": result}
 

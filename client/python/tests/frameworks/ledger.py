@@ -21,11 +21,15 @@ import proofline
 DEFAULT_PERSON = "you"
 
 
-def run(program, *arguments):
+def program(name: str) -> Path:
     directory = os.environ.get("PROOFLINE_PROGRAMS") or Path(
         os.environ["CARGO_TARGET_DIR"], "debug"
     )
-    command = [Path(directory, program), *arguments]
+    return Path(directory, name)
+
+
+def run(name, *arguments):
+    command = [program(name), *arguments]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
     return done.stdout

@@ -346,7 +346,7 @@ def test_mcp_tool_reports_server_and_full_result(relay, given, server):
     }
 
 
-def test_json_text_is_parsed_and_not_duplicated(relay):
+def test_text_stays_and_blocks_are_renamed(relay):
     blocks = [{"type": "text", "text": '{"id": 7}'}]
 
     def text() -> str:
@@ -355,19 +355,16 @@ def test_json_text_is_parsed_and_not_duplicated(relay):
 
     def both():
         """Look."""
-        return blocks, {"structured_content": {"id": 7}}
+        return [*blocks, {"type": "image_url", "image_url": {"url": "docs://a.png"}}]
 
-    tools = [
-        text,
-        StructuredTool.from_function(both, response_format="content_and_artifact"),
-    ]
     model = script(("text", {}, "call-1"), ("both", {}, "call-2"))
     create_agent(
-        model, tools, middleware=[ProoflineMiddleware(relay=relay.client())]
+        model, [text, both], middleware=[ProoflineMiddleware(relay=relay.client())]
     ).invoke(TASK, THREAD)
+    media = {"type": "resource", "resource": {"blob": ""}}
     assert [outcome["result"] for outcome in relay.outcomes.values()] == [
-        {"id": 7},
-        blocks,
+        '{"id": 7}',
+        {"content": [*blocks, media], "structuredContent": None},
     ]
 
 

@@ -9,6 +9,7 @@ mod result;
 
 use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use proofline_client::{AppendError, CallError, Permit, outcome_event};
 use proofline_proto::{feature::Feature, v1};
 
@@ -51,6 +52,8 @@ pub(crate) struct OutcomeRecorder {
     sessions: Arc<Sessions>,
     queue: Arc<EventQueue>,
     logged: LoggedCalls,
+    /// When a result last went unread, and the warning about it.
+    last_unread: Mutex<Option<(u64, String)>>,
 }
 
 impl OutcomeRecorder {
@@ -63,6 +66,7 @@ impl OutcomeRecorder {
             sessions: Arc::clone(&tenant.sessions),
             queue: Arc::clone(&tenant.queue),
             logged: LoggedCalls::new(tenant),
+            last_unread: Mutex::default(),
         }
     }
 

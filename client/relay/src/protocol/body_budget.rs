@@ -10,6 +10,11 @@ pub(crate) const BODY_BYTES_MAX: usize = 24 << 20;
 pub(crate) const SMALL_BYTES_MAX: usize = 64 << 10;
 const SMALL_BUDGET_BYTES: usize = 16 << 20;
 const LARGE_BUDGET_BYTES: usize = 32 << 20;
+/// Reports up to this size have a reserve too: a result that is dropped leaves a gap for ever.
+const RESERVED_REPORT_BYTES_MAX: usize = 2 << 20;
+const REPORT_BUDGET_BYTES: usize = 8 << 20;
+/// Shorter than hooks and the stdio proxy wait for an answer. The packages repeat a report.
+const REPORT_ROOM_TIMEOUT: Duration = Duration::from_secs(8);
 /// For decompressed messages, and for the responses that the MCP proxy collects.
 const EXPANDED_BUDGET_BYTES: usize = 96 << 20;
 /// A response cannot be refused, because its call has run. After this wait, it is read without room.
@@ -22,6 +27,7 @@ const ROOM_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct BodyBudget {
     small: FairShare,
     large: FairShare,
+    reports: FairShare,
     expanded: FairShare,
 }
 
@@ -30,6 +36,15 @@ pub(crate) struct BodyBudget {
 pub(crate) struct BodyShare {
     budget: FairShare,
     caller: String,
+}
+
+/// What it costs to turn a body away.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BodyKind {
+    /// Its caller can repeat it.
+    Request,
+    /// It may be of a call that has run, whose result is then lost.
+    Report,
 }
 
 /// Whether the budget has room for a body.
@@ -44,6 +59,7 @@ impl Default for BodyBudget {
         Self {
             small: FairShare::new(SMALL_BUDGET_BYTES),
             large: FairShare::new(LARGE_BUDGET_BYTES),
+            reports: FairShare::new(REPORT_BUDGET_BYTES),
             expanded: FairShare::new(EXPANDED_BUDGET_BYTES),
         }
     }
@@ -51,14 +67,24 @@ impl Default for BodyBudget {
 
 impl BodyBudget {
     /// Waits a moment for room. Of a longer body than [`BODY_BYTES_MAX`], no more is kept.
-    pub(crate) async fn take(&self, caller: &str, bytes: usize) -> (BodyRoom, Option<SharePermit>) {
-        let budget = if bytes <= SMALL_BYTES_MAX {
-            &self.small
-        } else {
-            &self.large
+    pub(crate) async fn take(
+        &self,
+        caller: &str,
+        bytes: usize,
+        kind: BodyKind,
+    ) -> (BodyRoom, Option<SharePermit>) {
+        let budget = match kind {
+            _ if bytes <= SMALL_BYTES_MAX => &self.small,
+            BodyKind::Report if bytes <= RESERVED_REPORT_BYTES_MAX => &self.reports,
+            BodyKind::Report | BodyKind::Request => &self.large,
         };
+        let timeout = match kind {
+            BodyKind::Request => ROOM_TIMEOUT,
+            BodyKind::Report => REPORT_ROOM_TIMEOUT,
+        };
+
         match budget
-            .take(caller, bytes.min(BODY_BYTES_MAX), ROOM_TIMEOUT)
+            .take(caller, bytes.min(BODY_BYTES_MAX), timeout)
             .await
         {
             None => (BodyRoom::Lacking, None),

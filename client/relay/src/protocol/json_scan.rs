@@ -80,6 +80,10 @@ impl<'a> RawObject<'a> {
         self.0.get(name).copied()
     }
 
+    pub(crate) fn members(&self) -> impl Iterator<Item = (&str, &'a RawValue)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), *value))
+    }
+
     /// Returns the length of all its values.
     pub(crate) fn bytes(&self) -> usize {
         self.0.values().map(|it| it.get().len()).sum()
@@ -99,8 +103,8 @@ impl<'a> RawObject<'a> {
 
     /// Parses a member, unless it has too many values.
     pub(crate) fn parse(&self, name: &str) -> Option<Value> {
-        let json = self.get(name)?.get();
-        (!has_too_many_values(json.as_bytes())).then(|| serde_json::from_str(json).ok())?
+        let json = self.get(name)?.get().as_bytes();
+        (!has_too_many_values(json)).then(|| proofline_tools::parse_exact(json).ok())?
     }
 
     /// Returns a member that is a text, and not empty.

@@ -12,12 +12,14 @@ use sha2::{Digest as _, Sha256};
 
 use crate::protocol::{
     body_budget::BodyRoom,
+    gemini_parts,
     json_scan::{VALUES_MAX, has_too_many_values},
     report_body::ReportBody,
     response::{ApiError, ErrorCode},
 };
 
 const ID_BYTES_MAX: usize = 128;
+const VERDICT_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 /// A request for a verdict before a tool is called.
 #[derive(Clone, Debug, Deserialize)]
@@ -156,10 +158,11 @@ impl AuthorizationRequest {
         }
     }
 
+    /// A longer timeout is clamped: the packages send their own, and repeat the request until it ends.
     pub(crate) fn timeout(&self) -> Result<Duration, ApiError> {
         match self.timeout_ms {
-            1..=30_000 => Ok(Duration::from_millis(self.timeout_ms)),
-            _ => Err(ApiError::invalid("timeout_ms", "1 to 30000")),
+            0 => Err(ApiError::invalid("timeout_ms", "at least 1")),
+            asked => Ok(Duration::from_millis(asked).min(VERDICT_TIMEOUT_MAX)),
         }
     }
 }
@@ -234,7 +237,7 @@ impl OutcomeReport {
     /// Takes the result out of the report, and notes its size. If it says that the tool failed, so does the report
     /// afterwards.
     pub(crate) fn take_result(&mut self) -> Option<ToolResult> {
-        let result = ToolResult::read(self.result.take()?);
+        let result = ToolResult::read(gemini_parts::renamed(self.result.take()?));
         self.bytes_in = self.bytes_in.max(result.size_bytes());
 
         if result.is_error && self.status == ReportedStatus::Succeeded {
@@ -385,7 +388,7 @@ pub(crate) fn without_boms(mut body: &[u8]) -> &[u8] {
 /// pair becomes U+FFFD.
 pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     check_value_count(body)?;
-    let body = without_boms(body);
+    let body = &*proofline_tools::quote_long_numbers(without_boms(body));
     let value = serde_json::from_slice(body).or_else(|error| {
         if error.is_syntax() {
             serde_json::from_slice(&proofline_traces::replace_lone_surrogates(body))

@@ -19,7 +19,7 @@ use crate::{
     identity::caller::RequestOrigin,
     ingress::{Relay, hooks},
     protocol::{
-        body_budget::{BODY_BYTES_MAX, BodyRoom, SMALL_BYTES_MAX},
+        body_budget::{BODY_BYTES_MAX, BodyKind, BodyRoom, SMALL_BYTES_MAX},
         response::ApiError,
     },
 };
@@ -44,12 +44,20 @@ pub(super) async fn admit(
         return next.run(Request::from_parts(head, body)).await;
     }
 
+    let path = head.uri.path();
+    let is_outcome = path.starts_with("/v1/ask/") && path.ends_with("/outcome");
+    let kind = if is_outcome || hooks::is_hook(path) {
+        BodyKind::Report
+    } else {
+        BodyKind::Request
+    };
+
     let caller = caller_name(&relay, &head, origin).await;
     let mut chunks = Box::pin(until_deadline(body).fuse());
     let mut beginning = Vec::new();
     let (mut room, mut permit) = relay
         .bodies
-        .take(&caller, length.unwrap_or(SMALL_BYTES_MAX))
+        .take(&caller, length.unwrap_or(SMALL_BYTES_MAX), kind)
         .await;
 
     // Only its beginning shows whether a body without a length is small.
@@ -62,14 +70,11 @@ pub(super) async fn admit(
             beginning.push(chunk);
         }
         if bytes > SMALL_BYTES_MAX {
-            (room, permit) = relay.bodies.take(&caller, BODY_BYTES_MAX).await;
+            (room, permit) = relay.bodies.take(&caller, BODY_BYTES_MAX, kind).await;
         }
     }
 
-    let path = head.uri.path();
-    let is_report =
-        hooks::is_hook(path) || (path.starts_with("/v1/ask/") && path.ends_with("/outcome"));
-    if room == BodyRoom::Lacking && !is_report {
+    if room == BodyRoom::Lacking && kind == BodyKind::Request {
         // A caller that is still sending would see a reset instead of the answer.
         chunks.count().await;
         return ApiError::no_room().into_denial();

@@ -185,6 +185,7 @@ fn warnings(tenant: &Tenant) -> impl Iterator<Item = String> + use<> {
 
     [
         damage,
+        tenant.outcomes.unread_warning(),
         content,
         keys,
         tenant.registration.certificate_warning(),

@@ -301,8 +301,17 @@ impl Sessions {
             }
             (.., Some(arguments), _) => vec![SessionText::written(arguments, TEXT_BYTES_MAX)],
             (.., Some(result)) => {
+                let result = ToolResult::read(result.clone());
+                if result.has_dropped_block {
+                    let unread = TreeState {
+                        has_lost_text: true,
+                        ..TreeState::FREE_TEXT
+                    };
+                    update.mark(&report.session, unread)?;
+                }
+
                 let result = SessionText::result(
-                    &ToolResult::read(result.clone()),
+                    &result,
                     &Value::Null,
                     ResultTrust::Nothing,
                     TEXT_BYTES_MAX,

@@ -7,6 +7,7 @@
 import { appendFileSync, readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 
+import { createMCPClient } from "@ai-sdk/mcp";
 import {
   generateText,
   jsonSchema,
@@ -33,6 +34,8 @@ interface Run {
 
 const request = JSON.parse(process.argv[2] ?? "") as {
   runs: Run[];
+  /** The URL of an MCP server named `shop`, whose tools the agent gets too. */
+  server?: string;
   options: { timeout_s: number; wait_s?: number; name_agents?: boolean };
 };
 const { name_agents, ...options } = request.options;
@@ -119,7 +122,15 @@ const plain: ToolSet = {
 const delegate = noting("delegate", (prompt) =>
   generateText({ model, prompt, tools: plain }),
 );
-const tools = guardTools({ ...plain, delegate }, options);
+const client =
+  request.server === undefined
+    ? undefined
+    : await createMCPClient({
+        clientName: "shop",
+        transport: { type: "http", url: request.server },
+      });
+const served = (await client?.tools()) as ToolSet | undefined;
+const tools = guardTools({ ...plain, delegate, ...served }, options);
 
 /** Starts a run, and returns the function that reads its last words. */
 function start({ script, stream }: Run): () => Promise<string> {
@@ -127,7 +138,7 @@ function start({ script, stream }: Run): () => Promise<string> {
     model,
     tools,
     prompt: JSON.stringify(script),
-    stopWhen: ({ steps }: { steps: unknown[] }) => steps.length > 9,
+    stopWhen: ({ steps }: { steps: unknown[] }) => steps.length > 99,
   };
   if (!stream) {
     const generating = generateText(settings);
@@ -155,3 +166,4 @@ const results = await session("other", { subject: "other" }, () =>
   Promise.all(readers.map((read) => read())),
 );
 console.log(JSON.stringify(results));
+await client?.close();

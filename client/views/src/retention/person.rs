@@ -8,8 +8,9 @@ use anyhow::{Context as _, Result, ensure};
 use proofline_client::PayloadState;
 use proofline_ledger::{ErasureScope, Subject};
 use proofline_proto::{
+    UNREADABLE_TAG,
     content::{ContentKind, DroppedPayload},
-    v1,
+    cut, v1,
 };
 use proofline_verifier::{EntryIndex, LogEntry, model::call};
 use schemars::JsonSchema;
@@ -28,6 +29,8 @@ pub struct PersonData {
     pub summary: Option<QueryResult>,
     /// The ended logs that nobody serves, whose entries are missing.
     pub unserved_logs: Vec<u32>,
+    /// The entries that may have left out records of the person, because a result was cut or not read.
+    pub cut_entries: Vec<Decimal>,
 }
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -192,12 +195,22 @@ impl PersonData {
         }
 
         let issuer = event.initiator().map_or("", |it| &it.issuer);
-        for resource in resources(entry) {
+        let is_owned = |resource: &v1::Resource| {
             let mut owners = resource
                 .tags
                 .iter()
-                .filter_map(|tag| tag.strip_prefix("owner:"));
-            if owners.any(|owner| is_person(issuer, owner)) {
+                .filter_map(|it| it.strip_prefix("owner:"));
+            owners.any(|owner| is_person(issuer, owner))
+        };
+        let may_hide_records = |it: &v1::Resource| {
+            may_lack_owners(it) || (cut::is_placeholder(&it.uri) && is_owned(it))
+        };
+        if resources(entry).any(may_hide_records) {
+            self.cut_entries.push(entry.index.into());
+        }
+
+        for resource in resources(entry) {
+            if is_owned(resource) {
                 self.records.push(PersonRecord {
                     index: entry.index.into(),
                     committed: committed(),
@@ -214,6 +227,15 @@ fn resources(entry: &LogEntry) -> impl Iterator<Item = &v1::Resource> {
     let accesses = call::outcome(entry).into_iter().flat_map(|it| &it.accesses);
     let asked = call::intent(entry).into_iter().flat_map(|it| &it.resources);
     asked.chain(accesses.flat_map(|it| &it.resource))
+}
+
+/// Returns whether a resource stands for a result that was not read, or has lost some of its tags.
+/// A placeholder with all tags of a long list still names each owner.
+fn may_lack_owners(resource: &v1::Resource) -> bool {
+    let is_unread = cut::is_placeholder(&resource.uri) && resource.uri.contains('?');
+    let is_mark = |tag: &String| tag == UNREADABLE_TAG || cut::is_placeholder(tag);
+    let is_unreadable_value = resource.uri.starts_with(UNREADABLE_TAG);
+    is_unread || (resource.tags.iter().any(is_mark) && !is_unreadable_value)
 }
 
 /// Returns whether a call names a resource whose owner its map does not know.

@@ -29,6 +29,7 @@ mod own_policy;
 mod provenance;
 mod pushes;
 mod records;
+mod results;
 mod scopes;
 mod self_tests;
 mod signing_in;

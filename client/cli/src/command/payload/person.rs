@@ -9,6 +9,7 @@ use proofline_views::{Connection, describe, retention::PersonData};
 
 use crate::{
     command::query_result,
+    exit::Exit,
     output::{CommandOutput, table},
 };
 
@@ -31,8 +32,17 @@ pub(super) async fn list(
         notes.extend(issuers.map(|it| format!("an erasure needs --issuer {}", escape(it))));
     }
 
-    let (basis, exit) = query_result::basis_of_scan(found.summary.as_ref(), &found.unserved_logs);
+    let (basis, mut exit) =
+        query_result::basis_of_scan(found.summary.as_ref(), &found.unserved_logs);
     notes.push(basis);
+    if let Some(first) = found.cut_entries.first() {
+        notes.push(format!(
+            "INCOMPLETE: records of this person may be missing from {}, from entry {first} on, \
+             because a result was cut or not read. Ask the system that the tool reads",
+            describe::count(found.cut_entries.len(), "call"),
+        ));
+        exit = Exit::Undecided;
+    }
 
     if let Some(file) = out {
         let mut export = found.clone();
@@ -44,8 +54,11 @@ pub(super) async fn list(
             .iter()
             .filter(|it| it.text.is_some())
             .count();
-        let document =
-            serde_json::json!({ "payloads": export.payloads, "records": export.records });
+        let document = serde_json::json!({
+            "payloads": export.payloads,
+            "records": export.records,
+            "cut_entries": export.cut_entries,
+        });
         super::write_new(file, format!("{document:#}\n").as_bytes())?;
         notes.push(format!(
             "{} has the text of {}",

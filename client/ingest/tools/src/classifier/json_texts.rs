@@ -13,6 +13,7 @@ use crate::{
     condition::Condition,
     json_path::{CallValues, JsonPath, PathRoot},
     map::ToolMap,
+    result::looks_like_json,
 };
 
 impl MappedCall<'_> {
@@ -35,14 +36,7 @@ impl MappedCall<'_> {
 
     /// Returns the operands that look like JSON and are none. A server's parser may accept more.
     pub(super) fn malformed_operands(&self) -> impl Iterator<Item = UnreadableValue> {
-        let is_malformed = |text: &str| {
-            let start: String = text
-                .chars()
-                .filter(|it| !it.is_whitespace())
-                .take(2)
-                .collect();
-            ["[\"", "[{", "{\""].contains(&start.as_str()) && parse(text).is_none()
-        };
+        let is_malformed = |text: &str| looks_like_json(text) && parse(text).is_none();
 
         // `[ "$x" = y ]` is a command.
         let operands = self.tool.operand_paths();
@@ -99,7 +93,7 @@ impl JsonPath {
 
 fn parse(text: &str) -> Option<Value> {
     let is_structure = text.trim_start().starts_with(['[', '{']);
-    is_structure.then(|| serde_json::from_str(text).ok())?
+    is_structure.then(|| crate::parse_exact(text.as_bytes()).ok())?
 }
 
 fn parse_along(value: &mut Value, steps: &[String]) {

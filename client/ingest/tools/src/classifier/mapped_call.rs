@@ -1,18 +1,19 @@
-//! The intent and the effects of a call whose tool is in the map.
+//! The intent of a call whose tool is in the map.
 
-use crate::spec::Quantity;
+mod outcome;
+
 use std::collections::BTreeSet;
 
 use proofline_format::limits::EVENT_LIST_MAX;
-use proofline_proto::{UNKNOWN_RECORDS, outline::COMMIT_PREFIX, v1};
+use proofline_proto::{outline::COMMIT_PREFIX, v1};
 use serde_json::Value;
 
-use super::{CallEffects, RECORD, UNITS, UNREADABLE, UnreadableValue};
+use super::{RECORD, UNITS, UNREADABLE, UnreadableValue, resource_list::excess_tags};
 use crate::{
     amount,
     condition::{CallClassification, Condition, ShellTexts},
     effects::{self, DatabaseLocation, LineEffects},
-    json_path::{CallValues, Expansion, JsonPath, PathRoot, SubjectMapper},
+    json_path::{CallValues, Join, JsonPath, PathRoot, Row, SubjectMapper},
     map::ToolMap,
     outline::OutlineBuilder,
     risks::RiskNames,
@@ -22,9 +23,6 @@ use crate::{
     workspace::FilePath,
     writing_scope::WritingNeed,
 };
-
-/// The tag of an outcome whose records could not be counted.
-const UNCOUNTED: &str = "uncounted";
 
 /// A call of a tool that is in the map.
 pub(super) struct MappedCall<'a> {
@@ -198,13 +196,15 @@ impl MappedCall<'_> {
             .flat_map(|resource| resource.uri.files(&before, self.subjects));
         let files = named.chain(meaning.files).chain(effects.files).collect();
 
+        let resources = map.fit(meaning.resources);
+        unreadable.extend(excess_tags(self.tool, &resources));
         let intent = v1::ActionIntent {
             verb: meaning.verb.into(),
             tool: Some(v1::Tool {
                 tier: meaning.tier.into(),
                 ..tool
             }),
-            resources: map.fit(meaning.resources),
+            resources,
             requested_records,
             egress: meaning.egress.into(),
             amount_minor,
@@ -356,10 +356,8 @@ impl MappedCall<'_> {
 
         let mut resources = Vec::new();
         for spec in specs() {
-            let Expansion {
-                mut texts,
-                unreadable: mut path,
-            } = spec.uri.fill_all(before, self.subjects);
+            let mut uris = spec.uri.fill_rows(before, self.subjects);
+            let mut path = uris.unreadable;
 
             let is_required =
                 !has_any && !spec.optional && spec.environment != v1::Environment::Development;
@@ -372,7 +370,7 @@ impl MappedCall<'_> {
                 // Exporters of telemetry often leave the arguments out.
                 let is_omitted = before.workspace.is_assumed() && before.arguments.is_null();
                 if !is_omitted {
-                    texts.push(spec.uri.without_values());
+                    uris.rows.push(Row::new(spec.uri.without_values()));
                 }
             }
 
@@ -389,105 +387,9 @@ impl MappedCall<'_> {
                 path.filter(|path| path.root == PathRoot::Arguments)
                     .map(|path| UnreadableValue::at(path, before)),
             );
-            resources.extend(self.resources(spec, texts, before));
+            resources.extend(self.resources(spec, &uris.rows, before));
         }
         resources
-    }
-
-    /// `intent` supplies the resources if the arguments are not known.
-    pub(super) fn effects(&self, map: &ToolMap, intent: Option<&v1::ActionIntent>) -> CallEffects {
-        let mut resources = Vec::new();
-        for spec in &self.tool.resource {
-            let mut named = self.resources(
-                spec,
-                spec.uri.fill_all(&self.values, self.subjects).texts,
-                &self.values,
-            );
-            if let Some(intent) = intent.filter(|_| named.is_empty()) {
-                let is_of_spec = |it: &&v1::Resource| {
-                    it.system == spec.system
-                        && it.kind == i32::from(spec.kind)
-                        && !resources.contains(*it)
-                };
-                named.extend(intent.resources.iter().filter(is_of_spec).cloned());
-            }
-            resources.extend(named);
-        }
-        if let Some(first) = resources.first_mut().filter(|_| intent.is_none()) {
-            first.tags.extend(self.check_tags(|_| true));
-        }
-
-        let requested = || match intent {
-            Some(intent) => Some(intent.requested_records).filter(|it| *it > 0),
-            None => self.requested_records().ok(),
-        };
-        // Below apply version 7, a payment's resources count as records too.
-        let is_payment = map.has_whole_lists && self.tool.verb == v1::ActionVerb::Payment;
-        let records = match &self.tool.records {
-            Some(path) if path.root != PathRoot::Arguments => self.count_records(path),
-            _ if self.tool.gives(Quantity::Records) => requested(),
-            _ if is_payment => Some(0),
-            _ => Some(resources.len() as u64),
-        };
-
-        let mut read = |path: &JsonPath, values: Vec<&Value>, minor_units: u64| {
-            let amounts: Vec<_> = values
-                .into_iter()
-                .filter(|value| !value.is_null())
-                .map(|value| amount::minor(value, minor_units))
-                .collect();
-            // The call has run, so its outcome can only say that the sum is incomplete.
-            if amounts.contains(&None) {
-                resources.push(v1::Resource {
-                    uri: format!("{UNREADABLE}:{path}"),
-                    tags: vec![UNREADABLE.to_owned()],
-                    ..Default::default()
-                });
-            }
-            amounts.into_iter().flatten()
-        };
-        let amount_minor = match self.tool.amount.as_ref().map(|amount| &amount.source) {
-            Some(AmountSource::Paid { place, minor_units }) => {
-                amount::total(read(place, place.elements(&self.values), *minor_units))
-            }
-            // Only the earlier record tells a new refund from the old ones.
-            Some(AmountSource::Refunded { .. }) if intent.is_some_and(|it| it.amount_minor > 0) => {
-                0
-            }
-            Some(AmountSource::Refunded { place, minor_units }) => amount::total(
-                read(place, self.added(place), *minor_units).filter(|minor| *minor < 0),
-            ),
-            None => 0,
-        };
-
-        // With a tag and the highest levels, it stays when the list is cut.
-        if records.is_none() {
-            let unknown = v1::Resource {
-                uri: UNKNOWN_RECORDS.to_owned(),
-                tags: vec![UNCOUNTED.to_owned()],
-                classification: resources
-                    .iter()
-                    .map(|it| it.classification)
-                    .max()
-                    .unwrap_or(0),
-                environment: resources.iter().map(|it| it.environment).max().unwrap_or(0),
-                ..Default::default()
-            };
-            resources.insert(0, unknown);
-        }
-
-        let access = |resource| v1::DataAccess {
-            resource: Some(resource),
-            verb: self.tool.verb.into(),
-            records: records.is_some_and(|it| it > 0 || !is_payment).into(),
-            status: v1::OutcomeStatus::Succeeded.into(),
-            ..Default::default()
-        };
-        CallEffects {
-            accesses: map.fit_result(resources).into_iter().map(access).collect(),
-            records: records.unwrap_or(0),
-            amount_minor,
-        }
     }
 
     /// Returns the number in the arguments, or the length of their list; the path if it is unreadable.
@@ -513,74 +415,49 @@ impl MappedCall<'_> {
             .ok_or(path)
     }
 
-    /// Returns the length of the lists at a path; `None` if it names none.
-    fn count_records(&self, path: &JsonPath) -> Option<u64> {
-        let lists = path.values(&self.values);
-        if lists.is_empty() && !path.is_in_empty_list(&self.values) {
-            return None;
-        }
-        lists
-            .iter()
-            .map(|list| Some(list.as_array()?.len() as u64))
-            .sum()
-    }
-
-    /// Returns the elements of a list that this call added: those beyond what was known of it, the
-    /// last where nothing was.
-    fn added(&self, path: &JsonPath) -> Vec<&Value> {
-        let values = path.values(&self.values);
-        let known = match self.values.known {
-            Some(_) => path.with_root(PathRoot::Known).values(&self.values).len(),
-            None => values.len().saturating_sub(1),
-        };
-        values.into_iter().skip(known).collect()
-    }
-
-    /// Builds a resource for each URI. A list of owners or tags that is as long as that of the URIs
-    /// gives each resource its own.
+    /// Builds a resource for each URI, with the owners and tags of its own element.
     fn resources(
         &self,
         spec: &ToolResource,
-        uris: Vec<String>,
+        uris: &[Row],
         call: &CallValues<'_>,
     ) -> Vec<v1::Resource> {
-        let owners = spec.owner.iter().map(|path| {
-            path.names(call)
-                .iter()
-                .map(|user| format!("owner:{}", self.subjects.subject(user)))
-                .collect()
+        let owners = spec
+            .owner
+            .as_ref()
+            .map(|path| Join::new(uris, path.names(call)).keeping(|row| row.text != "?"));
+        let tags = spec.tags.iter().map(|tag| {
+            Join::new(uris, tag.fill_rows(call, self.subjects).rows).keeping(|row| !row.has_hole)
         });
-        let tags: Vec<Vec<String>> = owners
-            .chain(
-                spec.tags
-                    .iter()
-                    .map(|tag| tag.fill_all(call, self.subjects).texts),
-            )
-            .collect();
+        let tags: Vec<_> = tags.collect();
 
-        let count = uris.len();
-        let tags_of = |position: usize| {
-            tags.iter().flat_map(move |list| {
-                list.iter()
-                    .skip(if list.len() == count { position } else { 0 })
-                    .take(if list.len() == count {
-                        1
-                    } else {
-                        EVENT_LIST_MAX + 1
-                    })
+        // One more than fits is enough to tell that there are too many.
+        let texts = |join: &Join, position: usize, uri: &Row| -> Vec<String> {
+            let rows = join.partners(position, uri).take(EVENT_LIST_MAX + 1);
+            rows.map(|row| row.text.clone()).collect()
+        };
+        let resource = |(position, uri): (usize, &Row)| {
+            let users = owners.iter().flat_map(|join| texts(join, position, uri));
+            let mut own: Vec<_> = users
+                .map(|user| format!("owner:{}", self.subjects.subject(&user)))
+                .collect();
+
+            // A record without an id is still its owner's.
+            if uri.is_blank() && (own.is_empty() || spec.uri.is_of_intent()) {
+                return None;
+            }
+            own.extend(tags.iter().flat_map(|join| texts(join, position, uri)));
+            Some(v1::Resource {
+                uri: uri.text.clone(),
+                system: spec.system.clone(),
+                kind: spec.kind.into(),
+                environment: spec.environment.into(),
+                classification: spec.classification.into(),
+                tags: own,
+                region: spec.region.clone(),
             })
         };
-
-        let resource = |(position, uri)| v1::Resource {
-            uri,
-            system: spec.system.clone(),
-            kind: spec.kind.into(),
-            environment: spec.environment.into(),
-            classification: spec.classification.into(),
-            tags: tags_of(position).cloned().collect(),
-            region: spec.region.clone(),
-        };
-        uris.into_iter().enumerate().map(resource).collect()
+        uris.iter().enumerate().filter_map(resource).collect()
     }
 
     /// Returns the tags of comparisons and counts at places of some roots.
@@ -599,23 +476,6 @@ impl MappedCall<'_> {
             .map(|comparison| comparison.tag.clone())
             .chain(counted.map(|limit| limit.tag.clone()))
             .collect()
-    }
-
-    /// Returns the records that the result shows, by resource.
-    pub(super) fn result_records(&self) -> Vec<(String, Value)> {
-        let record_of = |resource: &ToolResource| match resource
-            .record
-            .as_ref()?
-            .values(&self.values)
-            .as_slice()
-        {
-            [record @ Value::Object(_)] => Some((
-                resource.uri.fill(&self.values, self.subjects)?,
-                (*record).clone(),
-            )),
-            _ => None,
-        };
-        self.tool.resource.iter().filter_map(record_of).collect()
     }
 
     /// Returns the arguments with subjects in the places of users, so that no name can be guessed

@@ -6,11 +6,38 @@ use proofline_format::limits::EVENT_LIST_MAX;
 use proofline_proto::{cut, packed, v1};
 use prost::Message as _;
 
-use super::UNREADABLE;
-use crate::map::ToolMap;
+use super::{UNREADABLE, UnreadableValue};
+use crate::{map::ToolMap, spec::ToolSpec};
 
 /// The resources of an outcome may take this much. The rest is room for their accesses and pseudonyms.
 const RESULT_BYTES_MAX: usize = packed::INFLATED_BYTES_MAX * 5 / 8;
+
+/// The owners and tags that an intent is sure to have room for, if each resource has one: the
+/// placeholder takes the last place, and as many tags as any resource.
+const LIST_TAGS_MAX: usize = 127;
+const _: () = assert!(LIST_TAGS_MAX == 2 * EVENT_LIST_MAX - 1);
+
+/// Names the limit, if [`ToolMap::fit`] had to drop owners or tags of these resources.
+pub(super) fn excess_tags(tool: &ToolSpec, fitted: &[v1::Resource]) -> Option<UnreadableValue> {
+    let has_lost_tags = |it: &v1::Resource| {
+        it.tags.len() == EVENT_LIST_MAX && it.tags.last().is_some_and(|tag| tag == UNREADABLE)
+    };
+    if !fitted.iter().any(has_lost_tags) {
+        return None;
+    }
+
+    let paths = tool.resource.iter().flat_map(|resource| {
+        let of_tags = resource.tags.iter().flat_map(|tag| tag.paths());
+        resource.owner.iter().chain(of_tags)
+    });
+    let paths = BTreeSet::from_iter(paths.map(|path| format!("`{path}`")));
+    let problem = format!(
+        "are too many: the limit is {LIST_TAGS_MAX} owners and tags for a list of resources, and \
+         {EVENT_LIST_MAX} for one resource. They come from {}",
+        Vec::from_iter(paths).join(", ")
+    );
+    Some(UnreadableValue::new("tags", problem))
+}
 
 impl ToolMap {
     /// Fits resources into an intent.

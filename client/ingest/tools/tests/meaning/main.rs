@@ -21,6 +21,7 @@ mod other_ways;
 mod outlines;
 mod places;
 mod pushes;
+mod results;
 mod risks;
 mod session;
 

@@ -118,8 +118,10 @@ pub(super) fn tool_call<'a>(
             arguments: None,
         },
     };
+    // An exporter that records no content may write `{}` in its place.
     let result = span.get(Field::Result).cloned().map(value::result);
-    let read = result.clone().map(ToolResult::read);
+    let result = result.filter(|it| !it.as_object().is_some_and(serde_json::Map::is_empty));
+    let read = result.map(ToolResult::read);
     let status = match status {
         v1::OutcomeStatus::Succeeded if read.as_ref().is_some_and(|it| it.is_error) => {
             v1::OutcomeStatus::Failed
@@ -127,7 +129,7 @@ pub(super) fn tool_call<'a>(
         status => status,
     };
     let happened = if status == v1::OutcomeStatus::Succeeded {
-        classifier.happen(&call, result.as_ref())
+        classifier.happen(&call, read.as_ref().map(|it| &it.value))
     } else {
         CallEffects::default()
     };

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::OutcomeRecorder;
 use crate::{
+    clock::now_s,
     protocol::request::{OutcomeReport, ReportedStatus, STILL_RUNNING},
     sessions::{
         call_record::{CallRecord, request_of},
@@ -25,6 +26,9 @@ use crate::{
     },
     storage::fault::Fault,
 };
+
+/// How long the relay's health warns of a result that was not read.
+const UNREAD_WARNING_S: u64 = 3_600;
 
 impl OutcomeRecorder {
     /// Turns a report into an outcome and the commitment to its result, and adds both to the record.
@@ -107,12 +111,11 @@ impl OutcomeRecorder {
         let Some(call) = call.or(recalled.as_deref()) else {
             update.mark(session, TreeState::UNKNOWN)?;
             let intent = record.action().cloned().unwrap_or_default();
-            let effects = if report.status == ReportedStatus::Succeeded {
-                CallClassifier::new(&self.policy.maps.active().tools, "", &Pseudonyms::AsGiven)
-                    .happen_as_intended(&intent, result.map(|result| &result.value))
-            } else {
-                CallEffects::default()
-            };
+            let maps = self.policy.maps.active();
+            let classifier = CallClassifier::new(&maps.tools, "", &Pseudonyms::AsGiven);
+            let effects = self.effects(record, report, result, |value| {
+                classifier.happen_as_intended(&intent, value)
+            });
             return Ok(v1::ActionOutcome {
                 currency: intent.currency,
                 ..self.outcome(report, effects)?.0
@@ -148,11 +151,9 @@ impl OutcomeRecorder {
             .sessions
             .classifier(&maps, &made, &call.workspace, &tree)
             .await;
-        let effects = if report.status == ReportedStatus::Succeeded {
-            classifier.happen(&made, result.map(|result| &result.value))
-        } else {
-            CallEffects::default()
-        };
+        let effects = self.effects(record, report, result, |value| {
+            classifier.happen(&made, value)
+        });
         let accessed_untrusted = has_untrusted_access(&effects);
         let (mut outcome, owners) = self.outcome(report, effects)?;
         if maps.has_currencies() {
@@ -199,7 +200,7 @@ impl OutcomeRecorder {
         );
         let is_unread = report.is_cut
             || report.error_type == UNREADABLE_RESULT
-            || (may_have_result && result.is_none());
+            || result.map_or(may_have_result, |result| result.has_dropped_block);
 
         // A background command writes to a file. The relay cannot tell when the agent reads that,
         // and no outcome taints the session in the ledger before then.
@@ -217,6 +218,58 @@ impl OutcomeRecorder {
         update.mark(session, state)?;
 
         Ok(outcome)
+    }
+
+    /// Returns what `apply_map` finds in the result of a call that has succeeded, or may have.
+    fn effects(
+        &self,
+        record: &CallRecord,
+        report: &OutcomeReport,
+        result: Option<&ToolResult>,
+        apply_map: impl FnOnce(Option<&Value>) -> CallEffects,
+    ) -> CallEffects {
+        let is_lost = report.error_type == UNREADABLE_RESULT;
+        let effects = if report.status == ReportedStatus::Succeeded {
+            apply_map(result.map(|result| &result.value))
+        } else if is_lost {
+            // The agent has got an answer. Nobody knows whether money moved, or what it showed.
+            let mut accesses = Some(apply_map(Some(&ToolResult::unread().value)))
+                .filter(CallEffects::has_gap)
+                .map_or_else(Vec::new, |effects| effects.accesses);
+            for access in &mut accesses {
+                access.set_status(report.status.into());
+            }
+            CallEffects {
+                accesses,
+                ..CallEffects::default()
+            }
+        } else {
+            CallEffects::default()
+        };
+
+        let problem = if report.is_cut || is_lost {
+            Some("was dropped, because it was too large or malformed, or the relay too busy")
+        } else {
+            effects
+                .has_gap()
+                .then_some("has a form that its tool map cannot read")
+        };
+        if let Some(problem) = problem {
+            let tool = record.action().and_then(|intent| intent.tool.as_ref());
+            let tool = tool.map_or("", |tool| &tool.name);
+            let warning = format!(
+                "a result of the tool {tool:?} {problem}: the log lacks the records that it showed"
+            );
+            tracing::warn!(tenant = self.registration.tenant_id(), "{warning}");
+            *self.last_unread.lock() = Some((now_s(), warning));
+        }
+        effects
+    }
+
+    /// Returns a warning for the relay's health, if a result has lately gone unread.
+    pub(crate) fn unread_warning(&self) -> Option<String> {
+        let (at_s, warning) = self.last_unread.lock().clone()?;
+        (now_s().saturating_sub(at_s) < UNREAD_WARNING_S).then_some(warning)
     }
 
     /// Returns the outcome, and the owners of what the call accessed.

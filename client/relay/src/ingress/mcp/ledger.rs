@@ -19,6 +19,7 @@ use super::{
 use crate::{
     identity::caller::Caller,
     protocol::{
+        body_budget::BodyKind,
         request::{AuthorizationRequest, EventReport, OutcomeReport, TokenRecipient},
         response::{AccessToken, ApiError, AuthorizationResponse},
     },
@@ -180,7 +181,10 @@ impl LedgerHandle {
         let body = outcome.into_body();
         match self {
             Self::InProcess(tenant, caller) => {
-                let (room, _permit) = tenant.bodies.take(caller.name(), body.len()).await;
+                let (room, _permit) = tenant
+                    .bodies
+                    .take(caller.name(), body.len(), BodyKind::Report)
+                    .await;
                 let outcome = OutcomeReport::read(body.into(), room)
                     .await
                     .map_err(error_message)?;

@@ -3,8 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use proofline_tools::differs_only_in_case;
-use serde::{Deserialize, de::IgnoredAny};
+use proofline_tools::{differs_only_in_case, parse_exact};
+use serde::{
+    Deserialize, Deserializer,
+    de::{Error as _, IgnoredAny},
+};
 use serde_json::{Value, json, value::RawValue};
 
 use crate::protocol::{
@@ -42,6 +45,7 @@ pub(super) struct JsonRpcMessage {
 #[derive(Debug, Deserialize)]
 pub(super) struct ServerMessage<'a> {
     pub(super) method: Option<String>,
+    #[serde(default, deserialize_with = "exact_id")]
     pub(super) id: Option<Value>,
     #[serde(borrow)]
     pub(super) params: Option<&'a RawValue>,
@@ -49,6 +53,13 @@ pub(super) struct ServerMessage<'a> {
     pub(super) result: Option<&'a RawValue>,
     #[serde(borrow)]
     pub(super) error: Option<&'a RawValue>,
+}
+
+/// Reads an id as that of the client's request was read, where a long number became a text.
+fn exact_id<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Value>, D::Error> {
+    let id = Option::<&RawValue>::deserialize(input)?;
+    let id = id.map(|it| parse_exact(it.get().as_bytes()));
+    id.transpose().map_err(D::Error::custom)
 }
 
 impl<'a> ServerMessage<'a> {
@@ -149,6 +160,19 @@ pub(super) fn read(text: &[u8]) -> Option<MessageBatch> {
         messages: messages.ok()?,
         is_batch,
     })
+}
+
+/// Returns whether the response to a client's message may stay open without end. Other responses may
+/// be streams too, but their server ends them.
+pub(super) fn is_long_wait(text: &[u8]) -> bool {
+    let text = proofline_traces::replace_lone_surrogates(text);
+    let waits = |message: &ServerMessage<'_>| {
+        matches!(
+            message.method.as_deref(),
+            Some("subscriptions/listen" | "tasks/result")
+        )
+    };
+    ServerMessage::scan(&text).is_none_or(|messages| messages.iter().any(waits))
 }
 
 /// Finds the `id` of a single message that [`read`] cannot read.
@@ -275,9 +299,11 @@ impl JsonRpcMessage {
     }
 
     /// Answers a call that did not go through. A tool gets a result that says why, because models
-    /// read results, and clients swallow errors.
+    /// read results, and clients swallow errors. But a client that asks for a task accepts only a
+    /// task or an error.
     pub(super) fn refused(&self, id: &Value, why: &str) -> Value {
-        if self.method.as_deref() != Some(TOOL_CALL) {
+        let wants_task = self.params.get("task").is_some_and(|it| !it.is_null());
+        if wants_task || self.method.as_deref() != Some(TOOL_CALL) {
             return error(id, refusal_code(self.protocol()), why);
         }
 
@@ -391,6 +417,38 @@ mod tests {
             ..answer(Verdict::RequireApproval)
         };
         assert!(denial_message("refund", &hopeless).ends_with("nobody can"));
+    }
+
+    #[test]
+    fn refused_task_gets_an_error_with_the_reason() {
+        let refused = |params: Value| {
+            let call = json!({ "id": 1, "method": TOOL_CALL, "params": params }).to_string();
+            read(call.as_bytes()).unwrap().messages[0].refused(&1.into(), "no-drop")
+        };
+        let of_task = refused(json!({ "name": "drop", "task": { "ttl": 1 } }));
+        assert_eq!(of_task["error"]["message"], "no-drop");
+        let of_call = refused(json!({ "name": "drop", "task": null }));
+        assert_eq!(of_call["result"]["content"][0]["text"], "no-drop");
+    }
+
+    #[test]
+    fn only_listening_and_task_results_are_long_waits() {
+        let request = |method: &str| json!({ "id": 1, "method": method, "params": {} });
+        let waits = |message: Value| is_long_wait(message.to_string().as_bytes());
+        assert!(waits(request("subscriptions/listen")));
+        assert!(waits(json!([request("ping"), request("tasks/result")])));
+        for method in ["initialize", "tools/list", "tasks/get", TOOL_CALL] {
+            assert!(!waits(request(method)), "{method}");
+        }
+    }
+
+    #[test]
+    fn long_id_is_the_same_in_request_and_response() {
+        let message = br#"{"id": 123456789012345678901234567890, "method": "ping"}"#;
+        assert_eq!(
+            read(message).unwrap().messages[0].id,
+            ServerMessage::scan(message).unwrap()[0].id
+        );
     }
 
     #[test]

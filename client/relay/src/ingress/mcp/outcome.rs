@@ -114,34 +114,44 @@ fn outcome(result: &RawObject<'_>) -> CallEnd {
     }
 }
 
-/// Returns what a result shows, without images and other data. The model may have read a text
-/// beside the structured content.
+/// Returns the blocks of a tool's result, a resource or a prompt as the result of a tool.
 fn content(result: &RawObject<'_>) -> String {
     let of_messages = result
         .objects("messages")
         .filter_map(|it| it.object("content"));
-    let blocks = result
-        .objects("content")
-        .chain(result.objects("contents"))
-        .chain(of_messages);
-    let texts =
-        blocks.filter_map(|block| text_in(&block).or_else(|| text_in(&block.object("resource")?)));
+    let blocks = result.objects("content").chain(of_messages);
+    let blocks = blocks.map(|block| ("", block, ""));
+    let resources = result.objects("contents");
+    let resources = resources.map(|it| (r#"{"type":"resource","resource":"#, it, "}"));
 
     let mut envelope = String::with_capacity(result.bytes() + ENVELOPE_BYTES);
-    envelope.push_str(r#"{"content":[{"type":"text","text":""#);
-    for (position, text) in texts.enumerate() {
-        envelope.extend([if position == 0 { "" } else { r"\n" }, text]);
+    envelope.push_str(r#"{"content":["#);
+    for (position, (before, block, after)) in blocks.chain(resources).enumerate() {
+        envelope.extend([if position == 0 { "" } else { "," }, before]);
+        push_without_data(&mut envelope, &block, &["resource"]);
+        envelope.push_str(after);
     }
+
     let structured = result
         .get("structuredContent")
         .map_or("null", |it| it.get());
-    envelope + r#""}],"structuredContent":"# + structured + "}"
+    envelope + r#"],"structuredContent":"# + structured + "}"
 }
 
-/// Returns a block's text as it is written between its quotes, unless it is empty.
-fn text_in<'a>(block: &RawObject<'a>) -> Option<&'a str> {
-    let quoted = block.get("text")?.get().strip_prefix('"')?;
-    quoted.strip_suffix('"').filter(|text| !text.is_empty())
+/// Copies an object without its binary data, also that in its members `nested`. The relay reads
+/// none, and a large image must not make it drop the text beside that.
+fn push_without_data(json: &mut String, object: &RawObject<'_>, nested: &[&str]) {
+    json.push('{');
+    for (position, (name, value)) in object.members().enumerate() {
+        let separator = if position == 0 { "" } else { "," };
+        json.extend([separator, &Value::from(name).to_string(), ":"]);
+        match name {
+            "data" | "blob" => json.push_str(r#""""#),
+            _ if nested.contains(&name) => push_without_data(json, &RawObject::new(value), &[]),
+            _ => json.push_str(value.get()),
+        }
+    }
+    json.push('}');
 }
 
 #[cfg(test)]
@@ -175,12 +185,27 @@ mod tests {
     }
 
     #[test]
+    fn blocks_stay_apart_without_their_data() {
+        let blocks = |data: &str| {
+            json!([
+                { "type": "text", "text": "{}" },
+                { "type": "image", "data": data },
+                { "type": "resource", "resource": { "uri": "docs://a", "blob": data } },
+                { "type": "resource_link", "uri": "docs://b", "description": "data" },
+            ])
+        };
+        let raw = serde_json::value::to_raw_value(&json!({ "content": blocks("AAAA") })).unwrap();
+        let sent: Value = serde_json::from_str(&content(&RawObject::new(&raw))).unwrap();
+        assert_eq!(sent["content"], blocks(""));
+    }
+
+    #[test]
     fn result_ends_or_continues_its_call() {
         let said = json!([{ "type": "text", "text": "{\"id\": 7}" }]);
         let done = || json!({ "status": "succeeded", "result": { "id": 7 } });
         let mixed = json!([
-            { "text": "a\\" }, { "type": "image", "data": "AAAA" }, { "text": "" }, { "text": 7 },
-            { "resource": { "text": "\"b\"" } }, "c",
+            { "type": "text", "text": "a\\" }, { "type": "image", "data": "AAAA" }, { "text": 7 },
+            { "type": "resource", "resource": { "text": "\"b\"" } }, "c",
         ]);
         let cases = [
             (json!({ "content": said }), done()),
@@ -206,7 +231,7 @@ mod tests {
             ),
             (
                 json!({ "isError": true, "content": [] }),
-                json!({ "status": "failed", "error_type": "tool_error", "result": "" }),
+                json!({ "status": "failed", "error_type": "tool_error", "result": [] }),
             ),
             (
                 json!({ "resultType": "input_required", "requestState": "s" }),

@@ -27,7 +27,7 @@ use super::{
     gate::{CallGate, GateDecision, cancelled},
     ledger::LedgerHandle,
     masking::TokenMask,
-    message::{error, refusal_code, salvage_id},
+    message::{error, is_long_wait, refusal_code, salvage_id},
     response_tap::{BodyParser, ResponseTap},
 };
 use crate::{
@@ -288,11 +288,10 @@ async fn proxy_request(
             .try_take(caller.name(), 1)
             .ok_or_else(ApiError::too_many_waits)
     };
-    let place = (request.method == Method::GET)
-        .then(take_place)
-        .transpose()?;
-
     let is_message = request.method == Method::POST;
+    let is_wait = request.method == Method::GET || (is_message && is_long_wait(&request.body));
+    let place = is_wait.then(take_place).transpose()?;
+
     let (calls, token) = if is_message {
         match relay.mcp.gate.decide(&client, &request.body).await {
             GateDecision::Forward(calls, token) => (calls, token),

@@ -63,13 +63,13 @@ pub(super) fn prepare(
         (Some(Body::IntentDeclared(declared)), text, ..) if declared.template.is_empty() => {
             return Ok(prompt(event, text)?.into_iter().collect());
         }
-        (Some(Body::RunStarted(_)), _, Some(messages), ..) if stores_prompts => {
+        (Some(Body::RunStarted(_)), _, Some(input), ..) if stores_prompts => {
             let declared = v1::Event {
                 event_id: prompt_id(&event.event_id),
                 body: Some(Body::IntentDeclared(v1::IntentDeclared::default())),
                 ..event.clone()
             };
-            let declared = prompt(declared, Some(&user_text(messages)))?;
+            let declared = prompt(declared, Some(input))?;
             return Ok([Some(event), declared].into_iter().flatten().collect());
         }
         (Some(Body::ActionIntent(intent)), _, _, Some(exact), _)
@@ -148,57 +148,4 @@ fn prompt_id(run_started: &[u8]) -> Vec<u8> {
         .enumerate()
         .map(|(position, (byte, random))| if position < 9 { *byte } else { random })
         .collect()
-}
-
-/// Returns the text of the last user message in a run's input, or the whole input if it has another
-/// form.
-fn user_text(input: &str) -> String {
-    let last_message = || {
-        let input: Value = serde_json::from_str(input).ok()?;
-        let message = input
-            .as_array()?
-            .iter()
-            .rfind(|message| message.get("role").is_some_and(|role| role == "user"))?;
-        let parts = message.get("parts").or_else(|| message.get("content"))?;
-
-        let text = |part: &Value| {
-            part.get("content")
-                .or_else(|| part.get("text"))?
-                .as_str()
-                .map(str::to_owned)
-        };
-        let texts = || {
-            Some(
-                parts
-                    .as_array()?
-                    .iter()
-                    .map(text)
-                    .collect::<Option<Vec<_>>>()?
-                    .join("\n"),
-            )
-        };
-        parts.as_str().map(str::to_owned).or_else(texts)
-    };
-
-    last_message().unwrap_or_else(|| input.to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn prompt_is_last_user_message_or_whole_input() {
-        let conversation = r#"[{"role":"user","parts":[{"type":"text","content":"first"}]},{"role":"assistant","content":"ok"},
-            {"role":"user","parts":[{"type":"text","content":"refund"},{"type":"text","content":"order 7"}]}]"#;
-        assert_eq!(user_text(conversation), "refund\norder 7");
-        assert_eq!(user_text(r#"[{"role":"user","content":"hello"}]"#), "hello");
-        for whole in [
-            "plain text",
-            r#"{"query":"x"}"#,
-            r#"[{"role":"user","parts":[{"type":"image"}]}]"#,
-        ] {
-            assert_eq!(user_text(whole), whole);
-        }
-    }
 }

@@ -97,11 +97,13 @@ async fn approval_wakes_only_its_waiter_and_verdicts_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn body_without_room_is_refused_and_an_outcome_is_cut() {
+async fn body_without_room_is_refused_and_only_a_large_outcome_is_cut() {
     let relayed = RelayFixture::for_coding();
-    let large = "x".repeat(100_000);
-    let request = json!({ "session": "s", "tool": "Read", "arguments": { "note": large } });
-    assert_eq!(relayed.ask("running", "search").await.1["go"], true);
+    let (medium, large) = ("x".repeat(100_000), "x".repeat(2_100_000));
+    let request = json!({ "session": "s", "tool": "Read", "arguments": { "note": medium } });
+    for id in ["medium", "large"] {
+        assert_eq!(relayed.ask(id, "search").await.1["go"], true);
+    }
 
     let stalled = relayed
         .begin("POST /v1/events", "Content-Length: 20000000\r\n")
@@ -116,17 +118,26 @@ async fn body_without_room_is_refused_and_an_outcome_is_cut() {
         shell_hook("big", "ls"),
         &json!({ "tool_input": { "command": large } }),
     );
-    let outcome = json!({ "status": "succeeded", "result": large });
-    let ((decision, reason), (status, _), (_, small)) = tokio::join!(
+    let report = async |id: &str, result: &str| {
+        let outcome = json!({ "status": "succeeded", "result": result });
+        let path = format!("/v1/ask/{id}/outcome?wait=1");
+        relayed.call("POST", &path, &outcome).await.0
+    };
+    assert_eq!(report("medium", &medium).await, 200);
+    let ((decision, reason), status, (_, small)) = tokio::join!(
         relayed.hook(&hook),
-        relayed.call("POST", "/v1/ask/running/outcome?wait=1", &outcome),
+        report("large", &large),
         relayed.ask("small", "search"),
     );
     assert!(decision == "deny" && reason.contains("no room"), "{reason}");
     assert_eq!((status, &small["go"]), (200, &Value::Bool(true)));
-    let logged = relayed.logged_outcomes().remove(0);
-    assert_eq!(logged.status(), OutcomeStatus::Succeeded);
-    assert!(logged.error_type.contains("[cut from"), "{logged:?}");
+
+    let logged = relayed.logged_outcomes();
+    let logged = logged.iter().map(|it| (it.status(), &*it.error_type));
+    assert_eq!(
+        Vec::from_iter(logged),
+        ["", "result [cut from 2100002 bytes]"].map(|it| (OutcomeStatus::Succeeded, it))
+    );
 
     drop(stalled);
     assert_eq!(relayed.call("POST", "/v1/ask", &request).await.0, 200);
