@@ -326,7 +326,9 @@ def test_mcp_server_tools_are_guarded(relay):
     assert tool_outputs(model)["call-3"] == "drop: deny"
     look, miss, _, count = relay.questions
     assert (look["server"], look["call_id"]) == ("shelf", "call-1")
-    assert relay.outcomes[look["id"]]["result"]["structuredContent"] == {"books": 2}
+    assert relay.outcomes[look["id"]]["result"]["content"] == [
+        {"type": "text", "text": '{"books": 2}'}
+    ]
     assert relay.outcomes[miss["id"]]["status"] == "failed"
     assert relay.outcomes[count["id"]]["error_type"] == "KeyError", (
         "what a tool does with a server is not its outcome"

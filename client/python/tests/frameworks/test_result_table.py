@@ -29,10 +29,11 @@ verb = "resource_read"
 {records}
 resource = [{{ uri = "shop://{{{path}.id}}", owner = "{path}.customer" }}]
 """
+# A long text makes a session untrusted unless its tool only reads. So does any image.
 OTHER_MAPS = """
 [server.shop.tool]
-link = { verb = "resource_read" }
-blob = { verb = "resource_read" }
+link = { verb = "resource_write" }
+blob = { verb = "resource_write" }
 image = { verb = "resource_read" }
 
 [tool.mail]

@@ -118,9 +118,7 @@ pub(super) fn tool_call<'a>(
             arguments: None,
         },
     };
-    // An exporter that records no content may write `{}` in its place.
     let result = span.get(Field::Result).cloned().map(value::result);
-    let result = result.filter(|it| !it.as_object().is_some_and(serde_json::Map::is_empty));
     let read = result.map(ToolResult::read);
     let status = match status {
         v1::OutcomeStatus::Succeeded if read.as_ref().is_some_and(|it| it.is_error) => {
@@ -129,7 +127,9 @@ pub(super) fn tool_call<'a>(
         status => status,
     };
     let happened = if status == v1::OutcomeStatus::Succeeded {
-        classifier.happen(&call, read.as_ref().map(|it| &it.value))
+        // An exporter that records no content may write `{}` in its place.
+        let shown = read.as_ref().map(|it| &it.value);
+        classifier.happen(&call, shown.filter(|it| **it != serde_json::json!({})))
     } else {
         CallEffects::default()
     };
