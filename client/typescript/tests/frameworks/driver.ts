@@ -7,7 +7,6 @@
 import { appendFileSync, readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { createMCPClient } from "@ai-sdk/mcp";
 import {
   generateText,
   jsonSchema,
@@ -122,14 +121,24 @@ const plain: ToolSet = {
 const delegate = noting("delegate", (prompt) =>
   generateText({ model, prompt, tools: plain }),
 );
-const client =
-  request.server === undefined
-    ? undefined
-    : await createMCPClient({
-        clientName: "shop",
-        transport: { type: "http", url: request.server },
-      });
-const served = (await client?.tools()) as ToolSet | undefined;
+
+interface McpClient {
+  tools(): Promise<ToolSet>;
+  close(): Promise<void>;
+}
+
+/** Only this folder's packages have the client, so the compiler must not look for it. */
+async function connect(url: string): Promise<McpClient> {
+  const name = "@ai-sdk/mcp";
+  const { createMCPClient } = (await import(name)) as {
+    createMCPClient: (config: object) => Promise<McpClient>;
+  };
+  const transport = { type: "http", url };
+  return createMCPClient({ clientName: "shop", transport });
+}
+
+const client = request.server ? await connect(request.server) : undefined;
+const served = await client?.tools();
 const tools = guardTools({ ...plain, delegate, ...served }, options);
 
 /** Starts a run, and returns the function that reads its last words. */
