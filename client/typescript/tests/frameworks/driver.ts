@@ -33,6 +33,8 @@ interface Run {
 
 const request = JSON.parse(process.argv[2] ?? "") as {
   runs: Run[];
+  /** The URL of an MCP server named `shop`, whose tools the agent gets too. */
+  server?: string;
   options: { timeout_s: number; wait_s?: number; name_agents?: boolean };
 };
 const { name_agents, ...options } = request.options;
@@ -119,7 +121,25 @@ const plain: ToolSet = {
 const delegate = noting("delegate", (prompt) =>
   generateText({ model, prompt, tools: plain }),
 );
-const tools = guardTools({ ...plain, delegate }, options);
+
+interface McpClient {
+  tools(): Promise<ToolSet>;
+  close(): Promise<void>;
+}
+
+/** Only this folder's packages have the client, so the compiler must not look for it. */
+async function connect(url: string): Promise<McpClient> {
+  const name = "@ai-sdk/mcp";
+  const { createMCPClient } = (await import(name)) as {
+    createMCPClient: (config: object) => Promise<McpClient>;
+  };
+  const transport = { type: "http", url };
+  return createMCPClient({ clientName: "shop", transport });
+}
+
+const client = request.server ? await connect(request.server) : undefined;
+const served = await client?.tools();
+const tools = guardTools({ ...plain, delegate, ...served }, options);
 
 /** Starts a run, and returns the function that reads its last words. */
 function start({ script, stream }: Run): () => Promise<string> {
@@ -127,7 +147,7 @@ function start({ script, stream }: Run): () => Promise<string> {
     model,
     tools,
     prompt: JSON.stringify(script),
-    stopWhen: ({ steps }: { steps: unknown[] }) => steps.length > 9,
+    stopWhen: ({ steps }: { steps: unknown[] }) => steps.length > 99,
   };
   if (!stream) {
     const generating = generateText(settings);
@@ -155,3 +175,4 @@ const results = await session("other", { subject: "other" }, () =>
   Promise.all(readers.map((read) => read())),
 );
 console.log(JSON.stringify(results));
+await client?.close();

@@ -119,7 +119,7 @@ pub(super) fn tool_call<'a>(
         },
     };
     let result = span.get(Field::Result).cloned().map(value::result);
-    let read = result.clone().map(ToolResult::read);
+    let read = result.map(ToolResult::read);
     let status = match status {
         v1::OutcomeStatus::Succeeded if read.as_ref().is_some_and(|it| it.is_error) => {
             v1::OutcomeStatus::Failed
@@ -127,7 +127,9 @@ pub(super) fn tool_call<'a>(
         status => status,
     };
     let happened = if status == v1::OutcomeStatus::Succeeded {
-        classifier.happen(&call, result.as_ref())
+        // An exporter that records no content may write `{}` in its place.
+        let shown = read.as_ref().map(|it| &it.value);
+        classifier.happen(&call, shown.filter(|it| **it != serde_json::json!({})))
     } else {
         CallEffects::default()
     };
