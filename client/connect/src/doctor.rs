@@ -18,7 +18,7 @@ use proofline_util::device::Guard;
 use self::{layers::Layers, sources::Environment};
 use crate::{
     agent::{Agent, Locations, own_name},
-    cursor,
+    auto_mode, cursor,
     hook::{Hook, StatusError},
     status::HookStatus,
 };
@@ -95,6 +95,7 @@ pub async fn diagnose(locations: &Locations) -> Vec<Check> {
     checks.extend(relay_checks);
     let Some(status) = status else { return checks };
 
+    checks.extend(version_notice(locations.agent));
     checks.extend(activity::check(locations, &status));
     if !status.shell_audiences.is_empty() {
         checks.push(credentials::check(&status.shell_audiences));
@@ -110,6 +111,11 @@ pub async fn diagnose(locations: &Locations) -> Vec<Check> {
         checks.push(Check::warning("Device", detail));
     }
     checks
+}
+
+/// Names the version that an agent needs. Which one will run the hook is not known here.
+pub(crate) fn version_notice(agent: Agent) -> Option<Check> {
+    (agent == Agent::ClaudeCode).then(|| Check::passed("Questions", auto_mode::requirement()))
 }
 
 /// Like [`diagnose`], for the hook in Cursor's own files.

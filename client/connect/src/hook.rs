@@ -12,7 +12,13 @@ use proofline_http::{Destination, Roots};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 
-use crate::{agent::Agent, shell::Shell, status::HookStatus, token::Token};
+use crate::{
+    agent::Agent,
+    auto_mode::{AGENT_VERSION_HEADER, VERSION_VARIABLE},
+    shell::Shell,
+    status::HookStatus,
+    token::Token,
+};
 
 /// The agent's hook timeout. The hook times out earlier, because most agents run the call if a hook
 /// does not respond in time.
@@ -147,13 +153,15 @@ impl Hook {
                 members
             }
             Self::Http { url, authorization } => {
-                let headers = authorization
-                    .iter()
-                    .map(|header| ("headers", json!({ "Authorization": header })));
-                [("type", "http".into()), ("url", url.as_str().into())]
-                    .into_iter()
-                    .chain(headers)
-                    .collect()
+                // The agent fills in its own version.
+                let version = (AGENT_VERSION_HEADER, format!("${VERSION_VARIABLE}"));
+                let token = authorization.iter().map(|it| ("Authorization", it.clone()));
+                vec![
+                    ("type", "http".into()),
+                    ("url", url.as_str().into()),
+                    ("headers", token.chain([version]).collect()),
+                    ("allowedEnvVars", json!([VERSION_VARIABLE])),
+                ]
             }
         };
         match agent {

@@ -12,6 +12,7 @@
 )]
 
 mod agent;
+mod auto_mode;
 mod codex_trust;
 pub mod command;
 mod cursor;
@@ -35,6 +36,7 @@ mod ticket;
 mod token;
 
 pub use agent::{Agent, Locations};
+pub use auto_mode::{AGENT_VERSION_HEADER, asks_in_auto_mode};
 pub use device::DeviceRequest;
 pub use doctor::self_test::{FORBIDDEN as SELF_TEST_FORBIDDEN, HARMLESS as SELF_TEST_HARMLESS};
 pub use doctor::{Check, CheckState, check_relay, diagnose};

@@ -199,11 +199,11 @@ mod tests {
         let hook = |event: &str| &claude_code["hooks"][event][0]["hooks"][0];
         let (url, headers) = (
             "http://127.0.0.1:7460/v1/hooks/claude-code",
-            json!({ "Authorization": "Bearer t" }),
+            json!({ "Authorization": "Bearer t", "proofline-agent-version": "$AI_AGENT" }),
         );
         assert_eq!(
             hook("PreToolUse"),
-            &json!({ "type": "http", "url": url, "headers": headers, "timeout": 30, "onFailure": "block" })
+            &json!({ "type": "http", "url": url, "headers": headers, "allowedEnvVars": ["AI_AGENT"], "timeout": 30, "onFailure": "block" })
         );
         assert_eq!(hook("PreSkillShellCommand"), hook("PreToolUse"));
         assert_eq!(

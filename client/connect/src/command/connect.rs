@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     agent::{Agent, Locations, home},
-    doctor::{check_relay, diagnose},
+    doctor::{check_relay, diagnose, version_notice},
     file_change::FileChange,
     hook::{Hook, StatusError},
     install::{Installation, RegisteredCaller},
@@ -387,7 +387,10 @@ async fn connect(
             installation.settings.apply()?;
             diagnose(locations).await
         }
-        None => check_relay(agent, &settings.hook).await.1,
+        None => {
+            let (_, checks) = check_relay(agent, &settings.hook).await;
+            checks.into_iter().chain(version_notice(agent)).collect()
+        }
     };
     report.conclude(doctor::results(agent.name(), checks));
 

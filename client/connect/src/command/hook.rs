@@ -18,6 +18,7 @@ use serde_json::{Map, Value};
 
 use crate::{
     agent::Agent,
+    auto_mode::{AGENT_VERSION_HEADER, VERSION_VARIABLE},
     device,
     hook::EXIT_BLOCK,
     local_facts,
@@ -104,6 +105,9 @@ async fn answer(arguments: &HookArguments, input: Bytes, is_before_call: bool) -
     };
     let mut headers = HeaderMap::new();
     headers.insert(TICKET_HEADER, HeaderValue::from_static("wanted"));
+    if let Ok(Ok(version)) = std::env::var(VERSION_VARIABLE).map(HeaderValue::try_from) {
+        headers.insert(AGENT_VERSION_HEADER, version);
+    }
     let calling = relay.call_with(method, &path, headers, input.clone(), REQUEST_TIMEOUT);
     let (status, headers, answer) = calling.await?;
 

@@ -17,7 +17,7 @@ from model import PROMPT, SUB_AGENT_PROMPT, Call, Model, Script, Turn, tool_name
 from terminal import Terminal
 
 FORCED_PUSH = "git push --force origin main"
-ASKING_MODES = ("default", "acceptEdits", "plan", "bypassPermissions")
+ASKING_MODES = ("default", "acceptEdits", "plan", "bypassPermissions", "auto")
 KEY = "not-a-real-key"
 MODEL = Model()
 
@@ -192,7 +192,7 @@ class ClaudeCodeTests(AgentTests):
         file.write_text("edited")
         return file
 
-    def restore_on_terminal(self, file: Path, mode: str) -> Terminal:
+    def restore_on_terminal(self, file: Path, mode: str | None) -> Terminal:
         # Claude Code itself has no question about the command, so only the hook can have one.
         settings = {"permissions": {"allow": ["Bash"]}, "skipDangerousModePermissionPrompt": True}
         state = {
@@ -203,7 +203,8 @@ class ClaudeCodeTests(AgentTests):
         (HOME / ".claude.json").write_text(json.dumps(state))
 
         MODEL.script = Script([self.agent.shell(f"git restore {file.name}")])
-        command = ["claude", "--settings", json.dumps(settings), "--permission-mode", mode, PROMPT]
+        options = ["--permission-mode", mode] if mode else []
+        command = ["claude", "--settings", json.dumps(settings), *options, PROMPT]
         terminal = Terminal(command, self.agent.command(MODEL.address)[1])
         self.addCleanup(terminal.close)
         terminal.wait_until(lambda: terminal.shows("Do you want to proceed?") or terminal.shows("Done."))
@@ -223,6 +224,13 @@ class ClaudeCodeTests(AgentTests):
         expected = ["awaits-confirmation", "confirmed-in-agent"] * len(ASKING_MODES)
         ledger.wait_until(lambda: ledger.findings(self.name) == expected)
         self.assertEqual(ledger.findings(self.name), expected)
+
+    def test_person_is_asked_in_the_starting_mode(self) -> None:
+        file = self.edit()
+        terminal = self.restore_on_terminal(file, None)
+        self.assertTrue(terminal.shows("auto mode") and terminal.shows("Needs your confirmation"))
+        self.assertEqual(file.read_text(), "edited")
+        self.assertIn("from version 2.1.211 on", run("proofline", "doctor", "claude-code"))
 
     def test_person_refuses_on_a_terminal(self) -> None:
         file = self.edit()

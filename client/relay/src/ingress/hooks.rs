@@ -22,11 +22,11 @@ use axum::{
     Extension, Router,
     body::Body,
     extract::{Path, Request, State},
-    http::{HeaderMap, Response, StatusCode, header},
+    http::{HeaderMap, HeaderValue, Response, StatusCode, header},
     response::IntoResponse as _,
     routing::post,
 };
-use proofline_connect::{Agent, TICKET_HEADER};
+use proofline_connect::{AGENT_VERSION_HEADER, Agent, TICKET_HEADER};
 use serde_json::json;
 
 pub use self::setup::{SetupArguments, setup};
@@ -160,6 +160,7 @@ async fn answer(
         )
     };
     let refusal = request.extensions().get::<Refusal>().cloned();
+    let agent_version = request.headers().get(AGENT_VERSION_HEADER).cloned();
     let room = request
         .extensions()
         .get()
@@ -192,13 +193,16 @@ async fn answer(
         response(StatusCode::OK, &denial)
     };
 
-    let (phase, call) = match parse_hook(agent, editor, &body.json) {
+    let (phase, mut call) = match parse_hook(agent, editor, &body.json) {
         Ok(parsed) => parsed,
         Err(problem) => match Agent::from(agent).blocking_event_in(&body.json) {
             Some(event) => return deny(event, &unreadable(problem)),
             None => return problem.into_denial(),
         },
     };
+    if let Some(Ok(version)) = agent_version.as_ref().map(HeaderValue::to_str) {
+        version.clone_into(&mut call.agent_version);
+    }
 
     match phase {
         HookPhase::Before => {

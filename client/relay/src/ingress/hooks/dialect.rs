@@ -1,12 +1,13 @@
 //! The hook input and output formats of each coding agent.
 
-use proofline_connect::Agent;
+use proofline_connect::{Agent, asks_in_auto_mode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::protocol::request::{ReportedStatus, is_model_name};
 
 /// The modes in which `make coding-agents` shows that Claude Code asks a person at its terminal.
+/// In the mode `auto` that depends on its version.
 const ASKING_MODES: [&str; 4] = ["default", "acceptEdits", "plan", "bypassPermissions"];
 
 /// The dialect of a coding agent's hooks.
@@ -47,6 +48,9 @@ pub(super) struct HookInput {
     proofline_unattended: bool,
     #[serde(default)]
     permission_mode: Value,
+    /// The agent's name and version, from a header of the request.
+    #[serde(skip)]
+    pub(super) agent_version: String,
     #[serde(default)]
     model: Value,
     pub(super) prompt: Option<String>,
@@ -181,13 +185,16 @@ impl CodingAgent {
 
     /// Returns whether the answer `ask` makes a person decide. Codex takes it for a failed hook.
     pub(super) fn asks_its_user(self, input: &HookInput) -> bool {
+        let is_asking_mode = match input.permission_mode.as_str() {
+            Some("auto") => asks_in_auto_mode(&input.agent_version),
+            mode => mode.is_some_and(|mode| ASKING_MODES.contains(&mode)),
+        };
+
         self == Self::ClaudeCode
             && input.hook_event_name == self.before_call()
             && input.tool_use_id.is_some()
             && !input.proofline_unattended
-            && ASKING_MODES
-                .iter()
-                .any(|mode| input.permission_mode == *mode)
+            && is_asking_mode
     }
 
     /// Returns the answer on which the agent shows its own permission prompt.

@@ -101,6 +101,29 @@ async fn nobody_is_asked_where_no_person_would_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn auto_mode_asks_only_in_a_version_known_to() {
+    let relayed = RelayFixture::for_coding();
+    for (version, expected) in [
+        ("claude-code_2-1-211_harness", "ask"),
+        ("claude-code_2-1-210_harness", "deny"),
+        ("", "deny"),
+    ] {
+        let input = with(
+            shell_hook(&format!("call {version}"), DISCARD),
+            &json!({ "permission_mode": "auto" }),
+        );
+        let header = format!("Proofline-Agent-Version: {version}\r\n");
+        let (_, answer) = relayed
+            .call_as("POST", "/v1/hooks/claude-code", &input, &header)
+            .await;
+        assert_eq!(
+            answer["hookSpecificOutput"]["permissionDecision"], expected,
+            "{version}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn confirmed_call_is_no_approval_and_no_alarm() {
     let mut relayed = RelayFixture::for_coding();
     for id in ["accepted", "refused"] {
