@@ -15,7 +15,7 @@ use clap::Args;
 use proofline_ledger::{Rehearsal, Rule, RuleSet, UnixNanos};
 use proofline_proto::v1::{self, Verdict, command::Action, event::Body};
 use proofline_tools::{
-    Call, CallClassifier, CallReading, CallTargets, Pseudonyms, ToolMap, Workspace,
+    Call, CallClassifier, CallReading, CallTargets, Pseudonyms, ToolMap, Workspace, Worktree,
 };
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -42,6 +42,9 @@ pub(crate) struct GuardBench {
     /// "input", "cwd"}]}
     #[arg(long, value_name = "FILE")]
     sessions: Option<PathBuf>,
+    /// Remote `origin` of their projects, as a hook would report it [default: unknown]
+    #[arg(long, value_name = "HOST/PATH", requires = "sessions")]
+    origin: Option<String>,
     /// Commands with another guard's verdicts, as JSON lines: {"tool", "command", "peer_says":
     /// "block" or "allow"}
     #[arg(long, value_name = "FILE")]
@@ -81,7 +84,7 @@ impl GuardBench {
         let map = ToolMap::shipped("claude-code").context("the shipped map does not load")?;
         time_lines(&map);
         if let Some(path) = &self.sessions {
-            replay(&map, &read_lines(path)?)?;
+            replay(&map, &read_lines(path)?, self.origin.as_deref())?;
         }
         if let Some(path) = &self.verdicts {
             compare(&map, &read_lines(path)?)?;
@@ -102,9 +105,15 @@ pub(crate) fn read_lines<T: DeserializeOwned>(path: &Path) -> Result<Vec<T>> {
     Ok(values)
 }
 
-fn classify(map: &ToolMap, project: &str, call: &RecordedCall) -> CallReading {
-    let classifier = CallClassifier::new(map, ISSUER, &Pseudonyms::AsGiven)
-        .in_workspace(Workspace::new(&call.cwd, project));
+fn classify(
+    map: &ToolMap,
+    project: &str,
+    worktrees: &[Worktree],
+    call: &RecordedCall,
+) -> CallReading {
+    let mut classifier = CallClassifier::new(map, ISSUER, &Pseudonyms::AsGiven)
+        .in_workspace(Workspace::new(&call.cwd, project).with_worktrees(worktrees));
+    classifier.set_agent(Some("claude-code"));
     classifier.read(&Call {
         server: "",
         tool: &call.tool,
@@ -128,7 +137,7 @@ fn time_lines(map: &ToolMap) {
         let call = shell_call("Bash", &line);
         let time = |_| {
             let began = Instant::now();
-            black_box(classify(map, PROJECT, &call));
+            black_box(classify(map, PROJECT, &[], &call));
             began.elapsed()
         };
         let micros = (0..9)
@@ -146,7 +155,7 @@ fn time_lines(map: &ToolMap) {
 
 /// Replays sessions with one agent for each person. Every MCP server is registered, and every
 /// approval granted.
-fn replay(map: &ToolMap, sessions: &[RecordedSession]) -> Result<()> {
+fn replay(map: &ToolMap, sessions: &[RecordedSession], origin: Option<&str>) -> Result<()> {
     let mut ledger = GuardedLedger::new()?;
     let (mut times, mut shell_approvals, mut stopped) =
         (Vec::new(), 0_u32, BTreeMap::<_, u32>::new());
@@ -158,9 +167,11 @@ fn replay(map: &ToolMap, sessions: &[RecordedSession]) -> Result<()> {
     for session in sessions {
         ledger.rehearsal.wait(BETWEEN_SESSIONS);
         let project = session.calls.first().map_or("", |call| &call.cwd);
+        let worktree = origin.map(|origin| json!({ "root": project, "origin": origin }));
+        let worktrees: Vec<Worktree> = serde_json::from_value(worktree.into_iter().collect())?;
         for call in &session.calls {
             let began = Instant::now();
-            let intent = classify(map, project, call);
+            let intent = classify(map, project, &worktrees, call);
             let (index, receipt) = ledger.propose(&session.person, &session.session, &intent)?;
             let is_shell = call.tool == "Bash";
             times.extend(is_shell.then(|| began.elapsed()));
@@ -245,7 +256,7 @@ fn compare(map: &ToolMap, cases: &[PeerCase]) -> Result<()> {
         {
             let (name, intent) = (
                 format!("case-{number}"),
-                classify(map, PROJECT, &shell_call(&case.tool, &case.command)),
+                classify(map, PROJECT, &[], &shell_call(&case.tool, &case.command)),
             );
             let is_allowed = ledger.propose(&name, &name, &intent)?.1.verdict() == Verdict::Allow;
             (agreed, all) = (

@@ -58,7 +58,7 @@ impl TokenIssuer {
             return None;
         };
         let tool = intent.tool.as_ref()?;
-        let policy = maps.tools.token(&tool.server_id, &tool.name)?;
+        let policy = maps.tools.token_of(tool)?;
 
         match recipient {
             TokenRecipient::Nobody => None,

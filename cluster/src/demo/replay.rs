@@ -249,6 +249,7 @@ impl Script {
         let workspace = Workspace::new(sample::PROJECT, sample::PROJECT);
         let mut classifier =
             CallClassifier::new(map, sample::ISSUER, &Pseudonyms::AsGiven).in_workspace(workspace);
+        classifier.set_agent(Some("claude-code"));
         for call in &run.calls {
             let mut turn = session.turn(call, &mut classifier);
             turn.before.splice(0..0, mem::take(&mut self.ending));

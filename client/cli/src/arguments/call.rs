@@ -83,5 +83,5 @@ fn json_of(typed: &str) -> Result<Value> {
         None if typed == "-" => read_text_from(io::stdin()).context("standard input")?,
         None => typed.to_owned(),
     };
-    serde_json::from_str(&text).context("--arguments is not JSON")
+    proofline_tools::parse_exact(text.as_bytes()).context("--arguments is not JSON")
 }

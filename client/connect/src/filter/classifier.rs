@@ -9,7 +9,7 @@ use proofline_proto::{
     feature::Feature,
     v1::{self, FilterItem, FilterStep, event::Body},
 };
-use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolResult, UnreadCall};
+use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolResult, UnreadCall, parse_exact};
 use prost::Message as _;
 use serde_json::Value;
 
@@ -92,12 +92,9 @@ impl Classifier {
         };
         let tool = called_tool(&intent);
         let arguments = item.arguments.as_deref().map_or(Value::Null, json_or_text);
-        let result = content(item, RESULT).map(|bytes| ToolResult::read(json_or_text(bytes)).value);
-        let call = Call {
-            server: &tool.server_id,
-            tool: &tool.name,
-            arguments: &arguments,
-        };
+        let result = content(item, RESULT).map(|bytes| ToolResult::read(json_or_text(bytes)));
+        let result = result.filter(|it| !it.is_error).map(|it| it.value);
+        let call = Call::from_recorded(&tool, &arguments);
 
         let session = (event.tenant_id.clone(), event.session_id().to_owned());
         let mut classifier = self.for_call(maps, &session, &call);
@@ -184,7 +181,7 @@ fn content<'a>(item: &'a FilterItem, name: &str) -> Option<&'a [u8]> {
 }
 
 fn json_or_text(bytes: &[u8]) -> Value {
-    serde_json::from_slice(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into())
+    parse_exact(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into())
 }
 
 fn count_owners(intent: &v1::ActionIntent, outcome: &v1::ActionOutcome) -> usize {

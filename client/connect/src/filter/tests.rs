@@ -409,3 +409,37 @@ fn contained_credential_keeps_its_id_in_the_log_but_not_in_the_journal() {
         assert_eq!(signed_again, signed);
     }
 }
+
+#[test]
+fn dispatched_call_and_its_outcome_are_the_inner_tools() {
+    let mut fixture = Fixture::with_map("[tool.refund.amount]\npaid = 'arguments.cents'");
+    let arguments = json!({ "name": "refund", "arguments": { "cents": 700 } });
+
+    let (intent, _) = fixture.intend(call("call_tool"), &arguments);
+    assert_eq!(
+        (&*intent.tool.unwrap().name, intent.amount_minor),
+        ("refund", 700)
+    );
+
+    let (reported, _) = fixture.report("call_tool", &arguments, &json!("paid"));
+    assert!(matches!(reported.body, Some(Body::ActionOutcome(it)) if it.amount_minor == 700));
+}
+
+#[test]
+fn long_number_outlasts_the_redaction_of_its_neighbour() {
+    let mut fixture = Fixture::with_map("[[tool.block.resource]]\nuri = 'card:{arguments.card}'");
+    let mut given = item(
+        &event(Body::ActionIntent(call("block"))),
+        &[(ARGUMENTS, &Value::Null)],
+    );
+    given.content[0].data =
+        br#"{"card": 89490200001234567891, "password": "s3cr3t-Pa55word"}"#.into();
+
+    let (event, item) = fixture.run(FilterStep::Record, given);
+    let stored = String::from_utf8_lossy(&item.content[0].data);
+    assert!(
+        stored.contains("89490200001234567891") && !stored.contains("s3cr3t"),
+        "{stored}"
+    );
+    assert!(format!("{event:?}").contains("card:89490200001234567891"));
+}

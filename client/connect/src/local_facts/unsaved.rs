@@ -1,4 +1,4 @@
-//! Asks git which folders hold uncommitted files, before a call that may remove one.
+//! Asks git which folders hold uncommitted or ignored files, before a call that may remove one.
 //!
 //! Invariant: a folder that git has not vouched for in time is reported as unknown.
 
@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use proofline_tools::ToolMap;
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -21,6 +22,10 @@ use super::{
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// A repository with more is reported as unknown.
 const FOLDERS_MAX: usize = 500;
+/// Of more ignored files, only those are reported that the shipped rules guard.
+const IGNORED_MAX: usize = 1_000;
+/// How `git status` marks an ignored path.
+const IGNORED: &str = "!! ";
 const REMOVERS: [&str; 8] = [
     "del",
     "erase",
@@ -38,6 +43,10 @@ pub(super) struct UnsavedWork {
     folders: BTreeSet<PathBuf>,
     /// Git has not vouched for anything in or below these.
     unknown: BTreeSet<PathBuf>,
+    /// Files that git ignores, outside the folders that it ignores as a whole. The relay's maps say
+    /// which of them matter.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    ignored: BTreeSet<PathBuf>,
 }
 
 /// Returns whether a line has the words of a recursive removal. The relay reads it properly.
@@ -74,16 +83,37 @@ impl UnsavedWork {
 
         let deadline = Instant::now() + TIMEOUT;
         for root in roots {
-            match tokio::time::timeout_at(deadline, unsaved_folders(&root)).await {
-                Ok(Some(folders)) if folders.len() <= FOLDERS_MAX => work.folders.extend(folders),
+            match tokio::time::timeout_at(deadline, status(&root)).await {
+                Ok(Some(found)) if found.folders.len() <= FOLDERS_MAX => {
+                    work.folders.extend(found.folders);
+                    work.ignored.extend(found.ignored);
+                }
                 _ => drop(work.unknown.insert(root)),
             }
         }
+
+        work.fit_ignored();
         work
+    }
+
+    /// Thousands of build products must neither hide a database nor make their repository unknown.
+    fn fit_ignored(&mut self) {
+        if self.ignored.len() > IGNORED_MAX
+            && let Some(shipped) = ToolMap::shipped("mcp-servers")
+        {
+            self.ignored
+                .retain(|file| shipped.guards_removal(&file.to_string_lossy()));
+        }
+
+        if self.ignored.len() > IGNORED_MAX {
+            let files = std::mem::take(&mut self.ignored);
+            self.folders
+                .extend(files.iter().filter_map(|it| Some(it.parent()?.to_owned())));
+        }
     }
 }
 
-async fn unsaved_folders(root: &Path) -> Option<BTreeSet<PathBuf>> {
+async fn status(root: &Path) -> Option<UnsavedWork> {
     // An agent can write the repository's configuration, and the hook runs outside its sandbox. So
     // git must run none of the programs that are named there, or in a submodule.
     let names = output(git(root).args(["config", "--list", "--name-only", "-z"])).await?;
@@ -98,12 +128,18 @@ async fn unsaved_folders(root: &Path) -> Option<BTreeSet<PathBuf>> {
     status.env("GIT_CONFIG_COUNT", count.to_string());
     status.args(["status", "--porcelain", "-z", "--no-renames"]);
     status.args(["--untracked-files=all", "--ignore-submodules=dirty"]);
+    status.arg("--ignored=matching");
 
     let lines = output(&mut status).await?;
     let changes = lines
         .split('\0')
         .filter_map(|line| line.split_at_checked(3));
-    let files = changes.filter(|(state, _)| !["D  ", " D "].contains(state));
+    let files = changes
+        .clone()
+        .filter(|(state, _)| !["D  ", " D ", IGNORED].contains(state));
+
+    // Git cannot tell an ignored folder of data from one of build products.
+    let ignored = changes.filter(|(state, name)| *state == IGNORED && !name.ends_with('/'));
 
     // Git does not look into submodules here.
     let modules = fs::read_to_string(root.join(".gitmodules")).unwrap_or_default();
@@ -115,18 +151,19 @@ async fn unsaved_folders(root: &Path) -> Option<BTreeSet<PathBuf>> {
         path if path.is_dir() => Some(path),
         path => Some(path.parent()?.to_owned()),
     };
-    files
-        .map(|(_, name)| name)
-        .chain(modules)
-        .map(folder)
-        .collect()
+    let folders = files.map(|(_, name)| name).chain(modules).map(folder);
+    Some(UnsavedWork {
+        folders: folders.collect::<Option<_>>()?,
+        unknown: BTreeSet::new(),
+        ignored: ignored.map(|(_, name)| root.join(name)).collect(),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    async fn after(script: &str, named: &[&str]) -> [Vec<String>; 2] {
+    async fn after(script: &str, named: &[&str]) -> [Vec<String>; 3] {
         let directory = tempfile::tempdir().unwrap();
         let made = std::process::Command::new("sh")
             .args(["-ec", script])
@@ -141,7 +178,7 @@ mod tests {
         assert!(!directory.path().join("ran").exists());
 
         let name = |path: &PathBuf| path.strip_prefix(&directory).unwrap().display().to_string();
-        [work.folders, work.unknown].map(|paths| paths.iter().map(name).collect())
+        [work.folders, work.unknown, work.ignored].map(|paths| paths.iter().map(name).collect())
     }
 
     #[tokio::test]
@@ -155,8 +192,27 @@ mod tests {
             git config filter.own.clean 'touch ran; cat'; git config core.fsmonitor 'touch ran'";
         assert_eq!(
             after(script, &[""]).await,
-            [vec!["changed", "new/deep"], vec![]]
+            [vec!["changed", "new/deep"], vec![], vec![]]
         );
+    }
+
+    #[tokio::test]
+    async fn ignored_files_are_listed_outside_ignored_folders() {
+        let script = "
+            git init -q; mkdir infra build; printf '*.tfstate\\nbuild/\\n' >.git/info/exclude
+            touch infra/shop.tfstate build/cache.db";
+        assert_eq!(
+            after(script, &[""]).await,
+            [vec![], vec![], vec!["infra/shop.tfstate"]]
+        );
+    }
+
+    #[tokio::test]
+    async fn many_build_products_hide_no_secret() {
+        let script = "
+            git init -q; mkdir a z; printf '*.o\\n.env\\n' >.git/info/exclude
+            touch z/.env; cd a; seq -f %g.o 1500 | xargs touch";
+        assert_eq!(after(script, &[""]).await, [vec![], vec![], vec!["z/.env"]]);
     }
 
     #[tokio::test]
@@ -164,7 +220,7 @@ mod tests {
         let script = "git init -q shop; echo damaged >shop/.git/index; mkdir plain";
         assert_eq!(
             after(script, &["shop", "plain"]).await,
-            [vec![], vec!["plain", "shop"]]
+            [vec![], vec!["plain", "shop"], vec![]]
         );
     }
 }

@@ -36,7 +36,7 @@ fn walk(
         Value::Object(members) => members.values().collect(),
         Value::Array(items) => items.iter().collect(),
         Value::String(text) if text.trim_start().starts_with(['{', '[']) => {
-            parsed = serde_json::from_str::<Value>(text);
+            parsed = crate::parse_exact(text.as_bytes());
             match &parsed {
                 Ok(value) => vec![value],
                 // Skipping a value has no limit on its depth, unlike parsing it.

@@ -3,6 +3,7 @@
 mod argument_kinds;
 mod json_texts;
 mod mapped_call;
+mod reading;
 mod resource_list;
 mod stated;
 mod unmapped;
@@ -15,19 +16,16 @@ use sha2::{Digest as _, Sha256};
 
 use self::{
     mapped_call::{MappedCall, MappedIntent, canonical_json},
-    unmapped::UnmappedCall,
+    reading::arguments_around,
 };
 use crate::{
-    hints::{ToolHints, has_command_or_path},
+    dispatch::InnerCall,
+    hints::ToolHints,
     json_path::{CallValues, JsonPath, SubjectMapper},
     map::ToolMap,
-    name,
-    program::Effect,
     pseudonym::Pseudonyms,
     spec::ToolSpec,
-    tags::{OWN_WORK, settle_qualifiers},
-    target::{CallTargets, TargetFinder},
-    verbs::verb_by_name,
+    target::CallTargets,
     workspace::Workspace,
     writing_scope::{self, WritingNeed},
 };
@@ -62,6 +60,7 @@ impl UnreadableValue {
             SERVER => "The agent's author must name the tool's server.",
             ALIAS => "A registrar must use the server's own name for the tool there.",
             UNITS => "A registrar must add it to the tool map.",
+            "tags" => "Split it into several calls.",
             _ => "Give a plain number or id.",
         }
     }
@@ -197,6 +196,8 @@ pub struct CallClassifier<'a> {
     /// The newest record of each resource.
     known: BTreeMap<String, Value>,
     hints: Option<&'a ToolHints>,
+    /// The coding agent that is known to make the calls.
+    agent: Option<&'static str>,
     holds_unmapped: bool,
     lacks_records: bool,
     /// The rule or map that names the tool as the model sees it.
@@ -216,6 +217,7 @@ impl<'a> CallClassifier<'a> {
             workspace: Workspace::default(),
             known: BTreeMap::new(),
             hints: None,
+            agent: None,
             holds_unmapped: false,
             lacks_records: false,
             lapsed_name: None,
@@ -242,6 +244,12 @@ impl<'a> CallClassifier<'a> {
     /// Takes what the server says of the tool that is called.
     pub fn with_hints(self, hints: Option<&'a ToolHints>) -> Self {
         Self { hints, ..self }
+    }
+
+    /// Names the coding agent whose hook or telemetry reports the next calls. Anybody else's tool may
+    /// only share the name of a built-in one, so it is read by the guesses too.
+    pub fn set_agent(&mut self, agent: Option<&'static str>) {
+        self.agent = agent;
     }
 
     /// Marks a built-in tool's call as not understood if it has a command or a path, and the map
@@ -272,7 +280,7 @@ impl<'a> CallClassifier<'a> {
             None => is_mapped_by_alias.then(|| "a tool map".to_owned()),
         };
         Self {
-            lapsed_name,
+            lapsed_name: lapsed_name.or(self.lapsed_name),
             ..self
         }
     }
@@ -289,13 +297,10 @@ impl<'a> CallClassifier<'a> {
 
     /// Returns the URIs of the resources whose records a call sees as `known`.
     pub fn record_uris(&self, call: &Call<'_>) -> Vec<String> {
-        let before = CallValues {
-            arguments: call.arguments,
-            result: None,
-            known: None,
-            matched: None,
-            workspace: &self.workspace,
-        };
+        let inner = self.mapped_inner(call);
+        let call = &inner.as_ref().map_or(*call, InnerCall::as_call);
+
+        let before = self.values(call);
         let resources = self.spec(call).into_iter().flat_map(|tool| &tool.resource);
         resources
             .filter_map(|resource| resource.uri.fill(&before, self.subjects))
@@ -304,11 +309,19 @@ impl<'a> CallClassifier<'a> {
 
     /// Tells whether the map says what a tool does.
     pub fn knows(&self, call: &Call<'_>) -> bool {
-        self.spec(call).is_some()
+        self.spec(call).is_some() || self.mapped_inner(call).is_some()
+    }
+
+    /// Tells whether a call's intent names another tool than the call does.
+    pub fn is_dispatched(&self, call: &Call<'_>) -> bool {
+        self.map.inner_call(call).is_some()
     }
 
     /// Returns the currency of a call's amount; empty if the map names none.
     pub fn currency(&self, call: &Call<'_>) -> &str {
+        let inner = self.mapped_inner(call);
+        let call = &inner.as_ref().map_or(*call, InnerCall::as_call);
+
         let amount = self.spec(call).and_then(|tool| tool.amount.as_ref());
         amount.map_or("", |amount| &amount.currency)
     }
@@ -332,88 +345,32 @@ impl<'a> CallClassifier<'a> {
 
     /// Like [`Self::intend_checked`], and finds the call's targets.
     pub fn read(&self, call: &Call<'_>) -> CallReading {
-        let (server, name) = name::split(call.server, call.tool);
-        let mut tool = v1::Tool {
-            server_id: server.to_owned(),
-            name: name.to_owned(),
-            ..Default::default()
+        let (inner, unread_dispatch) = match self.map.dispatch(call) {
+            Some(Ok(inner)) => (Some(inner), None),
+            Some(Err(unread)) => (None, Some(unread)),
+            None => (None, None),
         };
+        let made = call;
+        let call = &inner.as_ref().map_or(*made, InnerCall::as_call);
+
         let mapped = self.find(call, None);
-        let (mut reading, arguments) = match &mapped {
-            Some(known) => {
-                tool.declared_hints = self.hints.and_then(ToolHints::beside_map);
-                let mut reading = known.intent(self.map, tool.clone());
-                if let Some(parsed) = known.parsed_arguments(self.map) {
-                    reading.add_reading(
-                        self.map,
-                        known.with_arguments(&parsed).intent(self.map, tool),
-                    );
-                }
-                (reading, known.canonical_arguments())
-            }
-            None => {
-                self.hints
-                    .iter()
-                    .for_each(|hints| hints.describe(&mut tool));
-                let intent = v1::ActionIntent {
-                    verb: v1::ActionVerb::ToolCall.into(),
-                    tool: Some(tool),
-                    ..Default::default()
-                };
-                let reading = MappedIntent {
-                    intent,
-                    ..MappedIntent::default()
-                };
-                (reading, canonical_json(call.arguments.clone()))
-            }
+        let mut reading = self.read_entry(call, mapped.as_ref());
+        let mut arguments = match &mapped {
+            Some(known) => known.canonical_arguments(),
+            None => canonical_json(call.arguments.clone()),
         };
-
-        let is_unmapped = self.holds_unmapped
-            && server.is_empty()
-            && mapped
-                .as_ref()
-                .is_none_or(MappedCall::lacks_mapped_arguments);
-        let is_unread = is_unmapped && has_command_or_path(name, call.arguments);
-
-        let values = CallValues {
-            arguments: call.arguments,
-            result: None,
-            known: None,
-            matched: None,
-            workspace: &self.workspace,
-        };
-        let targets = TargetFinder {
-            spec: mapped.as_ref().map(|known| known.tool),
-            hints: self.hints,
-            intent: &reading.intent,
-            values,
+        if let Some(inner) = &inner {
+            self.add_dispatcher(made, inner, &mut reading);
+            arguments = arguments_around(made, inner, arguments);
         }
-        .find(&reading.files);
 
         // A guess must not change which targets a call has, so it comes after them.
-        let (map, subjects) = (self.map, self.subjects);
-        let needs_guess = is_unread || mapped.as_ref().is_none_or(MappedCall::lacks_code);
-        let has_command = needs_guess
-            && UnmappedCall {
-                map,
-                values,
-                subjects,
-            }
-            .add_risks(&mut reading);
+        let mut targets = self.find_targets(call, mapped.as_ref(), &reading);
+        self.add_guesses(call, mapped.as_ref(), &mut reading);
+        targets.add_requests(&reading.outline.requests);
 
-        if is_unread {
-            let is_read = match &mapped {
-                Some(known) => known.tool.tier == v1::RiskTier::Read,
-                None => verb_by_name(name) == Some(v1::ActionVerb::ResourceRead),
-            };
-            hold_unread(
-                map,
-                &mut reading,
-                has_command || (is_read && map.reads_unmapped()),
-            );
-        }
-
-        for mistake in self.naming_mistakes(call) {
+        let unread_dispatch = unread_dispatch.and_then(|it| self.dispatch_mistake(call, &it));
+        for mistake in self.naming_mistakes(call).chain(unread_dispatch) {
             let resources = &mut reading.intent.resources;
             resources.push(mistake.resource());
             *resources = self.map.fit(std::mem::take(resources));
@@ -456,6 +413,9 @@ impl<'a> CallClassifier<'a> {
     /// Returns the effects of a successful call, and caches the records in its result for later
     /// calls. A result that is not JSON is ignored.
     pub fn happen(&mut self, call: &Call<'_>, result: Option<&Value>) -> CallEffects {
+        let inner = self.mapped_inner(call);
+        let call = &inner.as_ref().map_or(*call, InnerCall::as_call);
+
         let Some(known) = self.find(call, result) else {
             return CallEffects::default();
         };
@@ -510,8 +470,23 @@ impl<'a> CallClassifier<'a> {
     }
 
     fn spec(&self, call: &Call<'_>) -> Option<&'a ToolSpec> {
-        let of_server = || Some(self.map.find_on_any_server(call.server, call.tool)?.1);
-        self.map.find(call.server, call.tool).or_else(of_server)
+        self.map.entry(call.server, call.tool)
+    }
+
+    /// Returns a dispatcher's inner call, if the map has its tool.
+    fn mapped_inner(&self, call: &Call<'_>) -> Option<InnerCall> {
+        let inner = self.map.inner_call(call);
+        inner.filter(|inner| self.spec(&inner.as_call()).is_some())
+    }
+
+    fn values<'s>(&'s self, call: &Call<'s>) -> CallValues<'s> {
+        CallValues {
+            arguments: call.arguments,
+            result: None,
+            known: None,
+            matched: None,
+            workspace: &self.workspace,
+        }
     }
 
     fn find<'s>(&'s self, call: &Call<'s>, result: Option<&'s Value>) -> Option<MappedCall<'s>> {
@@ -534,19 +509,6 @@ impl<'a> CallClassifier<'a> {
             lacks_record: self.lacks_records && known.is_none(),
         })
     }
-}
-
-/// Holds the call of an agent's own tool. The developer answers for it if a guess has read it.
-fn hold_unread(map: &ToolMap, reading: &mut MappedIntent, is_guessed: bool) {
-    reading.outline.is_unparsed = true;
-    reading.mark_tool(Effect::NotUnderstood);
-
-    let resources = &mut reading.intent.resources;
-    if let Some(tool) = resources.last_mut().filter(|_| is_guessed) {
-        tool.tags.push(OWN_WORK.to_owned());
-    }
-    settle_qualifiers(resources);
-    *resources = map.fit(std::mem::take(resources));
 }
 
 #[cfg(test)]

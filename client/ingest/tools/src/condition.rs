@@ -172,6 +172,11 @@ impl Condition {
             .any(|target| matches!(target, MatchTarget::Commands))
     }
 
+    pub(crate) fn matches_change(&self, file: &str) -> bool {
+        let mut targets = self.of.iter();
+        targets.any(|it| matches!(it, MatchTarget::Changes)) && !self.find(file, None).is_empty()
+    }
+
     pub(crate) fn matches_files_or_resources(&self) -> bool {
         self.of.iter().any(|target| {
             matches!(

@@ -6,14 +6,20 @@ use proofline_proto::v1::{ActionVerb, RiskTier};
 use serde_json::Value;
 
 use crate::{
+    dispatch::{ARGUMENTS_MEMBERS, CALL_TOOL, NAME_MEMBERS},
     hints::{ArgumentRole, ToolHints},
-    verbs::verb_by_name,
+    verbs::{has, verb_by_name, words},
 };
 
 const HEADER: &str = "\
 # A draft from the server's own list of tools. Check every line marked `guess` before you use it, and remember that annotations are
 # the server's claims. Add `system`, `classification` and `environment` to the resources. The form is in docs/reference/tool-maps.md.
 ";
+const DISPATCHER_NOTE: &str = "\
+# It runs other tools, and each call is judged as the tool that it names. The server may not list those: add their entries.
+";
+/// Words in the names of dispatchers.
+const DISPATCHES: &str = "call dispatch exec execute invoke run use";
 
 /// Returns the text of a map for these elements of `tools/list`, each with its `name`. With a
 /// server, the map applies only to that one.
@@ -35,6 +41,14 @@ pub fn draft_map(server: Option<&str>, definitions: &[(&str, &Value)]) -> String
 }
 
 fn lines(name: &str, definition: &Value) -> Vec<String> {
+    if name == CALL_TOOL {
+        return vec![DISPATCHER_NOTE.to_owned()];
+    }
+    if let Some(setting) = dispatch_setting(name, definition) {
+        let why = "guess: from the name and the arguments";
+        return vec![DISPATCHER_NOTE.to_owned(), line(setting, why)];
+    }
+
     let hints = ToolHints::from_definition(definition);
     let named = verb_by_name(name);
     let tier = hints.tier(name);
@@ -95,6 +109,24 @@ fn lines(name: &str, definition: &Value) -> Vec<String> {
         lines.push(format!("resource = [\n{}]\n", resources.concat()));
     }
     lines
+}
+
+/// Returns the key `dispatches` for a tool that seems to run others.
+fn dispatch_setting(name: &str, definition: &Value) -> Option<String> {
+    let properties = definition.pointer("/inputSchema/properties")?;
+    let find = |members: &[&'static str]| {
+        let mut members = members.iter().copied();
+        members.find(|member| properties.get(member).is_some())
+    };
+    let (tool, arguments) = (find(&NAME_MEMBERS)?, find(&ARGUMENTS_MEMBERS)?);
+
+    let words = words(name);
+    let names_tool = tool != "name" || words.iter().any(|word| word == "tool");
+    (names_tool && words.iter().any(|word| has(DISPATCHES, word))).then(|| {
+        format!(
+            "dispatches = {{ tool = \"arguments.{tool}\", arguments = \"arguments.{arguments}\" }}"
+        )
+    })
 }
 
 fn resource_lines(name: &str, hints: &ToolHints, tier: RiskTier) -> Vec<String> {

@@ -1,18 +1,20 @@
 //! Finds what a shell line does, program by program, and follows its directory, its variables and
 //! the files that it writes.
 //!
-//! Invariants: what cannot be read is reported as not understood, and the time is linear in the
-//! length of the line.
+//! Invariants: what cannot be read is reported as not understood, the time is linear in the
+//! length of the line, and the memory is bounded by [`shell::WORDS_MAX`].
 
 mod code;
 mod database;
 mod files;
+mod forge;
 mod git;
 mod launchers;
 mod loopback;
 mod naming;
 mod network;
 mod report;
+mod requests;
 mod runners;
 mod secret_names;
 mod steps;
@@ -35,7 +37,7 @@ pub(crate) use self::{
 };
 use crate::{
     program::{Effect, Invocation, ProgramKind, ProgramSpec, ProgramTable, program_name},
-    shell::{self, Dialect, ShellCommand},
+    shell::{self, Dialect, Extent, ShellCommand},
     workspace::{FilePath, Workspace},
 };
 
@@ -43,6 +45,8 @@ use crate::{
 /// variables.
 const BUDGET_FACTOR: usize = 24;
 const BUDGET_BYTES_MIN: usize = 64 << 10;
+/// A long line may cost only this much more than its length.
+const BUDGET_SURPLUS_MAX: usize = 16 << 20;
 /// How deep commands may be nested in wrappers and shells.
 const DEPTH_MAX: usize = 16;
 const KEYWORDS: [&str; 10] = [
@@ -66,6 +70,7 @@ pub(crate) fn read(
     let words: Option<Vec<_>> = given.as_array().and_then(|words| {
         words
             .iter()
+            .take(shell::WORDS_MAX + 1)
             .map(|word| word.as_str().map(str::to_owned))
             .collect()
     });
@@ -80,10 +85,14 @@ pub(crate) fn read(
 
     match (given, words) {
         (Value::String(line), _) => walker.line(line, dialect),
-        (_, Some(words)) => drop(walker.run(&words, &Context::default())),
+        (_, Some(words)) => {
+            walker.run(&words, &Context::default());
+            walker.count_words(words.len());
+        }
         (Value::Null, None) => {}
         (_, None) => walker.not_understood("a command that is not text"),
     }
+    walker.effects.word_count = walker.word_count;
 }
 
 /// Notes the effects of code that a tool runs. Its language is not parsed, and where it runs is not known.
@@ -176,6 +185,8 @@ struct Walker<'a> {
     /// The line has switched branches, and may be on one that others use.
     may_be_on_shared_branch: bool,
     budget: usize,
+    /// The words of the call so far, with those that loops, braces and pipes have made.
+    word_count: usize,
     depth: usize,
 }
 
@@ -189,6 +200,7 @@ impl<'a> Walker<'a> {
     ) -> Self {
         Self {
             programs,
+            word_count: effects.word_count,
             effects,
             workspace: workspace.clone(),
             dialect: Dialect::Posix,
@@ -202,7 +214,9 @@ impl<'a> Walker<'a> {
             has_tunnel: false,
             is_on_server: false,
             may_be_on_shared_branch: false,
-            budget: bytes.saturating_mul(BUDGET_FACTOR).max(BUDGET_BYTES_MIN),
+            budget: bytes
+                .saturating_mul(BUDGET_FACTOR)
+                .clamp(BUDGET_BYTES_MIN, bytes.saturating_add(BUDGET_SURPLUS_MAX)),
             depth: 0,
         }
     }
@@ -220,6 +234,16 @@ impl<'a> Walker<'a> {
         left.is_some()
     }
 
+    /// Returns whether more may be read. If not, it reports that.
+    fn count_words(&mut self, words: usize) -> bool {
+        self.word_count = self.word_count.saturating_add(words);
+        let has_room = self.word_count <= shell::WORDS_MAX;
+        if !has_room {
+            self.effects.mark_too_long();
+        }
+        has_room
+    }
+
     /// Reads a line in a shell of its own, which has no effect on the directory of this one.
     fn subshell(&mut self, text: &str, dialect: Dialect) {
         let cwd = self.workspace.cwd.clone();
@@ -228,12 +252,14 @@ impl<'a> Walker<'a> {
     }
 
     fn line(&mut self, text: &str, dialect: Dialect) {
-        if !self.spend(text.len()) {
+        if !self.count_words(0) || !self.spend(text.len()) {
             return;
         }
-        let (commands, is_complete) = shell::parse(text, dialect);
-        if !is_complete {
-            self.not_understood("too deeply nested");
+        let (commands, extent) = shell::parse(text, dialect);
+        match extent {
+            Extent::Whole => {}
+            Extent::TooDeep => self.not_understood("too deeply nested"),
+            Extent::TooLong => self.effects.mark_too_long(),
         }
         // Some agents run PowerShell through a tool that they call Bash.
         let is_cmdlet = |word: &String| {
@@ -283,6 +309,11 @@ impl<'a> Walker<'a> {
             self.is_token_passed = dialect == Dialect::Posix && is_passed_on(command, text);
             let output = self.command(command, input, downstream.get(&index).copied());
             outputs.extend(downstream.contains_key(&index).then_some((index, output)));
+
+            // The words count afterwards, so that a long command keeps the risks of its start.
+            if !self.count_words(command.words.len() + command.redirections.len()) {
+                break;
+            }
         }
         if let Some((_, cwd)) = subshells.into_iter().next() {
             self.workspace.cwd = cwd;
@@ -383,6 +414,9 @@ impl<'a> Walker<'a> {
 
         let mut outputs = Vec::new();
         for words in later {
+            if !self.count_words(words.len()) {
+                break;
+            }
             let cwd = self.workspace.cwd.clone();
             outputs.push(self.run(words, context));
             self.workspace.cwd = cwd;
@@ -456,7 +490,12 @@ impl<'a> Walker<'a> {
         }
 
         self.read_sent_files(command);
-        let effects: Vec<_> = spec.effects(&command.invocation).collect();
+        self.read_addresses(command);
+
+        let mut effects: Vec<_> = spec.effects(&command.invocation).collect();
+        if effects.first() == Some(&Effect::Harmless) && command.only_seems_to_read() {
+            effects.remove(0);
+        }
         let gravest = self.in_repository(command, effects.first().copied());
         self.has_tunnel |= command.opens_tunnel();
         let is_on_loopback = self.is_on_loopback(command);
@@ -493,6 +532,13 @@ impl<'a> Walker<'a> {
                 self.add_own_work(command, Effect::Discard);
             }
             Some(Effect::Deploy) if is_on_loopback => self.add_own_work(command, Effect::Deploy),
+            // Strangers read it, and the developer knows whether that is the task.
+            Some(Effect::Routine)
+                if command.is_forge_client() && self.may_leave_origin(command) =>
+            {
+                self.effects.uses_network = true;
+                self.add_own_work(command, Effect::Change);
+            }
             Some(effect) => {
                 let uri = self.command_uri(command, effect);
                 let is_own_work = self.is_own_work(command, effect)

@@ -68,6 +68,16 @@ impl ToolHints {
         }
     }
 
+    /// Returns what a dispatcher's definition says of a tool that it runs: nothing that is mild.
+    pub fn for_inner_tool(self) -> Self {
+        Self {
+            read_only: None,
+            destructive: self.destructive.filter(|it| *it),
+            open_world: self.open_world.filter(|it| *it),
+            arguments: None,
+        }
+    }
+
     /// Returns one name for a tool, however an agent spells it and its server.
     pub fn key(server: &str, tool: &str) -> String {
         let (server, tool) = name::split(server, tool);

@@ -42,11 +42,14 @@ mod amount;
 mod arguments;
 mod classifier;
 mod condition;
+mod dispatch;
 mod draft;
 mod effects;
 mod enums;
+mod file_url;
 mod hints;
 mod json_path;
+mod long_numbers;
 mod map;
 mod name;
 mod nosql;
@@ -72,9 +75,11 @@ pub use classifier::{
     Call, CallClassifier, CallEffects, CallIntent, CallReading, UNREADABLE, UnreadCall,
     UnreadableValue, needs_refusal,
 };
+pub use dispatch::InnerCall;
 pub use draft::draft_map;
 pub use hints::ToolHints;
 pub use json_path::differs_only_in_case;
+pub use long_numbers::{parse_exact, quote_long_numbers};
 pub use map::ToolMap;
 pub use name::without_server;
 pub use origin::{ResultText, SearchableText, SessionText, SessionTexts};

@@ -1,6 +1,8 @@
 //! The tool map: a file that gives each tool's verb, its resources and their owners, and the parts
 //! of its arguments and results that rules may see.
 
+mod gated_keys;
+
 use std::{collections::BTreeMap, str::FromStr, sync::LazyLock};
 
 use proofline_proto::v1::{ActionVerb, Tool};
@@ -8,6 +10,7 @@ use serde::Deserialize;
 
 use crate::{
     condition::Condition,
+    dispatch::dispatcher_of,
     name,
     program::{ProgramTable, program_name},
     spec::{Quantity, ToolSpec},
@@ -75,6 +78,10 @@ const SHIPPED: [(&str, &str); 6] = [
 pub struct ToolMap {
     #[serde(default)]
     tool: BTreeMap<String, ToolSpec>,
+    /// The built-in tools of coding agents. They have everyday names, which say nothing about the
+    /// tool of a server.
+    #[serde(skip)]
+    built_in: BTreeMap<String, ToolSpec>,
     #[serde(default)]
     server: BTreeMap<String, ServerTools>,
     /// What calls of any tool mean, by the names of the conditions.
@@ -132,7 +139,23 @@ impl ToolMap {
     /// servers, and what shell commands and files mean.
     pub fn shipped(name: &str) -> Option<Self> {
         let (_, own) = SHIPPED.iter().find(|(known, _)| *known == name)?;
-        Some(COMMON_MAP.clone()?.with(own.parse().ok()?))
+        let own: Self = own.parse().ok()?;
+        Some(COMMON_MAP.clone()?.with(own.named(&[name])))
+    }
+
+    /// Takes the names of the maps that this file is part of. Under that of a shipped map, its
+    /// tools without a server are that agent's built-in ones.
+    pub fn named(mut self, names: &[impl AsRef<str>]) -> Self {
+        let is_named = |agent: &&str| names.iter().any(|name| name.as_ref() == *agent);
+        let agents: Vec<_> = Self::shipped_names().filter(is_named).collect();
+
+        if !agents.is_empty() {
+            for (tool, mut spec) in std::mem::take(&mut self.tool) {
+                spec.agents.clone_from(&agents);
+                self.built_in.insert(tool, spec);
+            }
+        }
+        self
     }
 
     /// Returns the files that make up a shipped map, in order: each name without its extension, and
@@ -158,8 +181,17 @@ impl ToolMap {
                     .or_default()
                     .tool
                     .insert(tool.to_owned(), spec),
-                None => self.tool.insert(tool, spec),
+                None => {
+                    self.built_in.remove(&tool);
+                    self.tool.insert(tool, spec)
+                }
             };
+        }
+        for (tool, mut spec) in later.built_in {
+            let replaced = self.built_in.remove(&tool);
+            spec.agents
+                .extend(replaced.into_iter().flat_map(|it| it.agents));
+            self.built_in.insert(tool, spec);
         }
         self.program.extend(later.program);
         for (server, tools) in later.server {
@@ -239,11 +271,20 @@ impl ToolMap {
     }
 
     /// Returns the tools of a name on the servers that are recognised under any name. A call
-    /// without a server may go to any of them.
+    /// without a server may go to any of them. A server may also offer a coding agent's tools.
     pub(crate) fn namesakes<'m>(&'m self, tool: &'m Tool) -> impl Iterator<Item = &'m ToolSpec> {
         let may_be_it = |it: &&ServerTools| it.recognize == Some(true) || tool.server_id.is_empty();
         let servers = self.server.values().filter(may_be_it);
-        servers.filter_map(|server| server.tool.get(&tool.name))
+
+        // Only its arguments can tell such a tool from another of its name.
+        let names_argument = |spec: &&ToolSpec| {
+            let mut paths = spec.operand_paths().chain(spec.described_paths());
+            !tool.server_id.is_empty() && paths.next().is_some()
+        };
+        let built_in = self.built_in.get(&tool.name).filter(names_argument);
+        servers
+            .filter_map(|server| server.tool.get(&tool.name))
+            .chain(built_in)
     }
 
     /// Finds the server's tool that a call without a server may mean. The shipped servers do not
@@ -285,7 +326,7 @@ impl ToolMap {
             .server
             .iter_mut()
             .map(|(name, it)| (name.as_str(), &mut it.tool));
-        for (server, tools) in servers.chain([("", &mut self.tool)]) {
+        for (server, tools) in servers.chain([("", &mut self.tool), ("", &mut self.built_in)]) {
             let known = tools.extract_if(.., |tool, _| other.find(server, tool).is_some());
             removed.extend(known.map(|(tool, _)| tool));
         }
@@ -304,7 +345,11 @@ impl ToolMap {
 
     /// Returns the names of the tools that belong to no server.
     pub fn tool_names(&self) -> impl Iterator<Item = &str> {
-        self.tool.keys().map(String::as_str)
+        let only_built_in = self
+            .built_in
+            .keys()
+            .filter(|it| !self.tool.contains_key(*it));
+        self.tool.keys().chain(only_built_in).map(String::as_str)
     }
 
     /// Returns the server and the name of each tool. The server is empty if the tool may be on any.
@@ -318,7 +363,19 @@ impl ToolMap {
 
     /// Returns whether the map says what a call of a tool does.
     pub fn describes(&self, server: &str, tool: &str) -> bool {
-        self.find(server, tool).is_some() || self.find_on_any_server(server, tool).is_some()
+        self.entry(server, tool).is_some()
+    }
+
+    /// Returns the entry that reads the calls of a tool.
+    pub(crate) fn entry(&self, server: &str, tool: &str) -> Option<&ToolSpec> {
+        let of_server = || Some(self.find_on_any_server(server, tool)?.1);
+        self.find(server, tool).or_else(of_server)
+    }
+
+    /// Returns whether the removal of a file needs more than that of any other in the project.
+    pub fn guards_removal(&self, file: &str) -> bool {
+        let name = Workspace::default().spell(file);
+        self.when.values().any(|it| it.matches_change(&name))
     }
 
     /// Returns whether a call of a tool, or of any tool, can have a quantity before it runs.
@@ -388,7 +445,7 @@ impl ToolMap {
     /// Returns whether a call of a tool, or of any tool, can have a verb.
     pub fn gives_verb(&self, tool: Option<&str>, verb: ActionVerb) -> bool {
         // On a server that the map does not name, a tool may be unknown.
-        let may_be_unknown = tool.is_none_or(|name| !self.tool.contains_key(name));
+        let may_be_unknown = tool.is_none_or(|name| self.find("", name).is_none());
         let gives = |spec: &ToolSpec| {
             let has_commands = spec.shell.is_some() || spec.sql.is_some() || !spec.runs.is_empty();
             let mut conditions = spec.when.values().chain(self.when.values());
@@ -408,7 +465,7 @@ impl ToolMap {
 
     fn all_tools(&self) -> impl Iterator<Item = (&String, &ToolSpec)> {
         let of_servers = self.server.values().flat_map(|server| &server.tool);
-        self.tool.iter().chain(of_servers)
+        self.tool.iter().chain(&self.built_in).chain(of_servers)
     }
 
     fn impossible_names(&self) -> Vec<String> {
@@ -445,12 +502,18 @@ impl ToolMap {
     /// Returns the access token that the map gives to a tool. A server's tool gets only what is
     /// written under that server, so no token reaches another that has a tool of the same name.
     pub fn token(&self, server: &str, tool: &str) -> Option<&TokenPolicy> {
-        let (server, tool) = name::split(server, tool);
-        let tools = match server {
-            "" => &self.tool,
-            named => &self.server.get(&name::normalize(named))?.tool,
+        let spec = match name::split(server, tool) {
+            ("", tool) => self.find("", tool),
+            (named, tool) => self.server.get(&name::normalize(named))?.tool.get(tool),
         };
-        tools.get(tool)?.token.as_ref()
+        spec?.token.as_ref()
+    }
+
+    /// Returns the token of an intent's tool, or else that of its dispatcher.
+    pub fn token_of(&self, tool: &Tool) -> Option<&TokenPolicy> {
+        let of_dispatcher = || self.token(&tool.server_id, dispatcher_of(tool)?);
+        self.token(&tool.server_id, &tool.name)
+            .or_else(of_dispatcher)
     }
 
     /// Returns the token of a shell call for an audience, with or without the writing scopes.
@@ -491,7 +554,8 @@ impl ToolMap {
     pub(crate) fn logged(mut self) -> Self {
         let of_servers = self.server.values_mut();
         let of_servers = of_servers.flat_map(|server| server.tool.values_mut());
-        for tool in self.tool.values_mut().chain(of_servers) {
+        let own = self.tool.values_mut().chain(self.built_in.values_mut());
+        for tool in own.chain(of_servers) {
             if let Some(token) = &mut tool.token {
                 token.is_in_log = true;
             }
@@ -502,14 +566,16 @@ impl ToolMap {
         self
     }
 
-    /// Finds a tool: the server's own, else the one of that name on whatever server.
+    /// Finds a tool: the server's own, or without a server a built-in one, else the one of that name
+    /// on whatever server.
     pub(crate) fn find(&self, server: &str, tool: &str) -> Option<&ToolSpec> {
         let (server_name, named) = name::split(server, tool);
         let own = self
             .server
             .get(&name::normalize(server_name))
             .and_then(|server| server.tool.get(named));
-        own.or_else(|| self.tool.get(tool))
+        own.or_else(|| self.built_in.get(tool).filter(|_| server_name.is_empty()))
+            .or_else(|| self.tool.get(tool))
             .or_else(|| self.tool.get(named))
     }
 }

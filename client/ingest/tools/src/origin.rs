@@ -264,6 +264,7 @@ impl<'a> SessionTexts<'a> {
             Some(_) => (ValueOrigin::UntrustedText, free),
             None => (ValueOrigin::Nowhere, None),
         };
+        is_suggested |= target.is_data_request && self.texts.iter().any(|it| it.0.is_untrusted());
         (is_suggested || is_unseen || !target.is_incidental).then(|| vouching.unwrap_or(unvouched))
     }
 }
@@ -280,6 +281,8 @@ impl ResultText {
         };
         match (self.trust, &self.text) {
             (ResultTrust::Nothing, _) => None,
+            // The same words would send other data each time.
+            _ if target.is_data_request && target.value.contains('$') => None,
             (ResultTrust::Text, Some(text)) => names(text).then_some(ValueOrigin::TrustedResult),
             // A page may consist of nothing but an address.
             (_, Some(text)) => {

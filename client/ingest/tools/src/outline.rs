@@ -2,7 +2,10 @@
 //!
 //! Invariant: an outline is bounded. One that leaves something out says so, and is never harmless.
 
-use std::{cmp::Reverse, collections::HashSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeSet, HashSet},
+};
 
 use proofline_proto::v1::{self, ActionVerb, CallEffect, Egress, OutlineStep, RiskTier};
 
@@ -49,6 +52,8 @@ pub(crate) struct OutlineBuilder {
     current: Option<usize>,
     is_cut: bool,
     pub(crate) is_unparsed: bool,
+    /// The addresses that the steps request. They become targets, and never enter the log.
+    pub(crate) requests: BTreeSet<String>,
 }
 
 /// The step to return to once a nested one is read.
@@ -96,6 +101,7 @@ impl OutlineBuilder {
     /// Takes over the steps of another reading of the call.
     pub(crate) fn append(&mut self, other: Self) {
         self.steps.extend(other.steps);
+        self.requests.extend(other.requests);
         self.is_cut |= other.is_cut;
         self.is_unparsed |= other.is_unparsed;
     }

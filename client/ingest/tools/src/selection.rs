@@ -55,14 +55,11 @@ impl MapChoice {
     /// # Errors
     /// If it is not a tool map.
     pub fn from_file(path: &Path, text: &str) -> Result<Self, toml::de::Error> {
-        let source = format!(
-            "{} file:{}",
-            path.file_stem().unwrap_or_default().display(),
-            digest(text)
-        );
+        let name = path.file_stem().unwrap_or_default().to_string_lossy();
+        let source = format!("{name} file:{}", digest(text));
         Ok(Self {
             log_name: None,
-            local: Some((text.parse()?, source)),
+            local: Some((text.parse::<ToolMap>()?.named(&[name]), source)),
         })
     }
 
@@ -228,7 +225,7 @@ impl MapSelection {
                 .text
                 .parse()
                 .map_err(|cause| error(format!("{}: {cause}", file.name)))?;
-            logged.push((&file.tool_maps, map.logged(), false));
+            logged.push((&file.tool_maps, map.named(&file.tool_maps).logged(), false));
         }
 
         let protocol: ToolMap = PROTOCOL

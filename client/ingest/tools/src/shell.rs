@@ -16,6 +16,8 @@ use self::line::LineParser;
 pub(crate) use self::line::ShellCommand;
 use crate::workspace::Workspace;
 
+/// The most words of a call that are read. Each takes about a kilobyte until the call is judged.
+pub(crate) const WORDS_MAX: usize = 20_000;
 /// Stands for a blank inside a word: `\s` matches it, a plain blank does not.
 const BLANK_WITHIN: char = '\u{a0}';
 /// Commands in a pipe that are shown in front of one that reads from it.
@@ -68,11 +70,20 @@ pub(crate) enum Dialect {
     Native,
 }
 
-/// Returns the commands of a line, and whether it could follow all nesting.
-pub(crate) fn parse(line: &str, dialect: Dialect) -> (Vec<ShellCommand>, bool) {
+/// How much of a line was read as it would run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extent {
+    Whole,
+    TooDeep,
+    /// What follows the first [`WORDS_MAX`] words is left out.
+    TooLong,
+}
+
+/// Returns the commands of a line.
+pub(crate) fn parse(line: &str, dialect: Dialect) -> (Vec<ShellCommand>, Extent) {
     match dialect {
         Dialect::Posix | Dialect::Native => LineParser::read(line),
-        Dialect::PowerShell | Dialect::Cmd => (windows::read(line, dialect), true),
+        Dialect::PowerShell | Dialect::Cmd => windows::read(line, dialect),
     }
 }
 
@@ -94,6 +105,7 @@ pub(crate) fn commands(given: &Value) -> Vec<String> {
             let words: Vec<String> = words
                 .iter()
                 .filter_map(Value::as_str)
+                .take(WORDS_MAX)
                 .map(str::to_owned)
                 .collect();
             budget = words
@@ -108,7 +120,9 @@ pub(crate) fn commands(given: &Value) -> Vec<String> {
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => (),
     }
-    while let Some(line) = spelling.lines.pop_front() {
+    while spelling.commands.len() <= WORDS_MAX * START_POSITIONS_MAX
+        && let Some(line) = spelling.lines.pop_front()
+    {
         let Some(left) = budget.checked_sub(line.len()) else {
             break;
         };

@@ -8,6 +8,7 @@ use thiserror::Error;
 
 use crate::{
     condition::Condition,
+    dispatch::DispatchSpec,
     enums,
     json_path::{CallValues, JsonPath, PathRoot, Template},
     shell::Dialect,
@@ -84,6 +85,11 @@ pub(crate) struct ToolSpec {
     pub(crate) when: BTreeMap<String, Condition>,
     /// The access token that an allowed call gets.
     pub(crate) token: Option<TokenPolicy>,
+    /// Where it gets the call of another tool, which it runs.
+    pub(crate) dispatches: Option<DispatchSpec>,
+    /// The coding agents that have a tool of this name, if the entry is from such an agent's map.
+    #[serde(skip)]
+    pub(crate) agents: Vec<&'static str>,
 }
 
 impl ToolSpec {
@@ -263,8 +269,14 @@ fn argument_paths<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<JsonP
 }
 
 fn argument_path<'de, D: Deserializer<'de>>(from: D) -> Result<Option<JsonPath>, D::Error> {
+    required_argument_path(from).map(Some)
+}
+
+pub(crate) fn required_argument_path<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<JsonPath, D::Error> {
     match JsonPath::deserialize(from)? {
-        path if path.root == PathRoot::Arguments => Ok(Some(path)),
+        path if path.root == PathRoot::Arguments => Ok(path),
         path => Err(de::Error::custom(format!(
             "\"{path}\" must begin with `arguments`: a call is judged before it has a result"
         ))),

@@ -33,6 +33,10 @@ static ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
         .expect("the constant pattern is valid")
 });
 
+/// The most links of a call that become targets. A relay searches for fewer, and trusts none of the
+/// rest.
+const LINKS_MAX: usize = 1_024;
+
 /// A value that chooses whom or what a call goes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -43,7 +47,7 @@ pub struct Target {
     /// The value, as the call has it.
     pub value: String,
     /// The forms in which texts may name it. The last is the broadest: the directory of a file, or
-    /// the host of a page that is only read.
+    /// the host of a page that is only read, and whose address carries no data.
     pub(crate) spellings: Vec<String>,
     /// Agents know countless paths and addresses by themselves, so this one counts only if an
     /// untrusted source has named it.
@@ -52,6 +56,9 @@ pub struct Target {
     pub is_read: bool,
     /// Using it sends nothing away: it is a file of the agent's machine, or a read that carries no data.
     pub sends_nothing: bool,
+    /// It is an address with data that a command requests. Any untrusted text may have asked for
+    /// that, also without naming it.
+    pub(crate) is_data_request: bool,
 }
 
 impl Target {
@@ -76,6 +83,7 @@ impl Target {
             is_incidental: false,
             is_read: false,
             sends_nothing: false,
+            is_data_request: false,
         }
     }
 }
@@ -106,6 +114,32 @@ pub struct CallTargets {
     pub result_trust: ResultTrust,
     /// Whether the map or the server says that its result is untrusted.
     pub is_untrusted: bool,
+}
+
+impl CallTargets {
+    /// Adds the targets that the call would have without its entry. Its result keeps the lower trust.
+    pub(crate) fn with_guess(mut self, guess: Self) -> Self {
+        self.targets.extend(guess.targets);
+        self.targets = without_repeats(self.targets);
+
+        self.has_destination |= guess.has_destination;
+        self.may_write |= guess.may_write;
+        if self.result_trust == ResultTrust::Text {
+            self.result_trust = guess.result_trust;
+        }
+        self
+    }
+
+    /// Adds those of the addresses which the call's commands request that carry data.
+    pub(crate) fn add_requests(&mut self, addresses: &BTreeSet<String>) {
+        let with_data = addresses.iter().filter(|it| carries_data_to_host(it));
+        let targets = with_data.take(LINKS_MAX).map(|address| Target {
+            is_incidental: true,
+            is_data_request: true,
+            ..Target::new("link", address, vec![canonical(address)])
+        });
+        self.targets.extend(targets);
+    }
 }
 
 pub(crate) struct TargetFinder<'a> {
@@ -170,8 +204,11 @@ impl TargetFinder<'_> {
         if runs_code || is_published {
             let texts = leaves(self.values.arguments)
                 .filter(|text| targets.iter().take(64).all(|target| target.value != *text));
+            let mut seen = BTreeSet::new();
             let links: Vec<_> = texts
                 .flat_map(|text| hosts(&text))
+                .filter(|host| seen.insert(host.clone()))
+                .take(LINKS_MAX)
                 .map(|host| Target::new("link", &host, vec![canonical(&host)]))
                 .collect();
             targets.extend(links.into_iter().map(incidental));
@@ -181,8 +218,7 @@ impl TargetFinder<'_> {
             target.is_read = is_read;
             target.sends_nothing &= !self.sends_out();
         }
-        let mut seen = BTreeSet::new();
-        targets.retain(|target| seen.insert(target.spellings.clone()));
+        let targets = without_repeats(targets);
 
         let is_untrusted = self.is_untrusted();
         let result_trust = match self.spec {
@@ -298,9 +334,29 @@ impl TargetFinder<'_> {
                 targets.extend(self.target("link", &text));
             } else if !is_read && ADDRESS.is_match(&text) {
                 targets.extend(self.target("address", &text));
+            } else if is_read {
+                let pages = text
+                    .split_whitespace()
+                    .filter_map(|word| self.fetched_with_data(word));
+                targets.extend(
+                    pages
+                        .take(LINKS_MAX)
+                        .filter_map(|it| self.target("link", it)),
+                );
             }
         }
         targets
+    }
+
+    /// Returns the address in a word of a question, if it carries data and the map says that the
+    /// call fetches from its host.
+    fn fetched_with_data<'w>(&self, word: &'w str) -> Option<&'w str> {
+        let address = word.get(word.to_ascii_lowercase().find("http")?..)?;
+        let address = address.trim_end_matches(['.', ',', ';', '?', '!', ')', '>', '"', '\'']);
+
+        let uri = format!("web:{}", web_host(address)?);
+        let is_fetched = self.intent.resources.iter().any(|it| it.uri == uri);
+        (is_fetched && carries_data_to_host(address)).then_some(address)
     }
 
     /// Returns the texts of the arguments with some roles, each with the name to record. The model
@@ -377,11 +433,10 @@ impl TargetFinder<'_> {
             return None;
         }
 
-        // Whatever a read puts into an address reaches only that host, so the host alone is another
-        // spelling of the target.
+        // The host alone vouches for its pages, but not for what the address sends there.
         let host = host
             .map(|host| canonical(&host))
-            .filter(|host| self.is_read() && *host != whole);
+            .filter(|host| self.is_read() && *host != whole && !carries_data_to_host(value));
         Some(Target {
             sends_nothing: self.is_read() && !carries_data(value),
             ..Target::new(argument, value, [whole].into_iter().chain(host).collect())
@@ -411,6 +466,22 @@ impl TargetFinder<'_> {
             ..Target::new("file", &spelled, spellings)
         })
     }
+}
+
+fn without_repeats(mut targets: Vec<Target>) -> Vec<Target> {
+    let mut seen = BTreeSet::new();
+    targets.retain(|target| seen.insert(target.spellings.clone()));
+    targets
+}
+
+/// Like [`carries_data`], for a host that is trusted however its own name looks. What a shell
+/// substitutes may be anything.
+fn carries_data_to_host(address: &str) -> bool {
+    let address = address.trim();
+    let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
+    let (authority, path) = rest.split_at(rest.find(['/', '?', '#', '\\']).unwrap_or(rest.len()));
+
+    authority.contains('@') || rest.contains('$') || carries_data(path)
 }
 
 /// Returns whether an address has more than the name of a page: a query, a user, or a part that

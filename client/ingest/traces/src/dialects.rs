@@ -31,12 +31,20 @@ pub enum Dialect {
 }
 
 impl Dialect {
+    /// Returns the shipped tool map of the coding agent that writes it.
+    pub(crate) fn tool_map(self) -> Option<&'static str> {
+        match self {
+            Self::ClaudeCode => Some("claude-code"),
+            Self::Codex => Some("codex"),
+            Self::GeminiCli => Some("gemini-cli"),
+            Self::Copilot => Some("vscode"),
+            _ => None,
+        }
+    }
+
     /// Tells whether the program that writes it is itself the agent.
     pub(crate) fn is_of_a_coding_agent(self) -> bool {
-        matches!(
-            self,
-            Self::ClaudeCode | Self::Codex | Self::GeminiCli | Self::Copilot
-        )
+        self.tool_map().is_some()
     }
 }
 

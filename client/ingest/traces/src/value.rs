@@ -10,7 +10,7 @@ pub(crate) fn read(value: Value) -> Value {
     let Value::String(text) = value else {
         return value;
     };
-    match serde_json::from_str(&text)
+    match proofline_tools::parse_exact(text.as_bytes())
         .ok()
         .or_else(|| python::literal(&text))
     {
@@ -122,6 +122,19 @@ mod tests {
                 arguments(Value::from(value.to_string())),
                 given,
                 "as a text: {value}"
+            );
+        }
+    }
+
+    #[test]
+    fn long_integer_keeps_its_digits() {
+        for text in [
+            r#"{"card": 89490200001234567891}"#,
+            "{'card': 89490200001234567891}",
+        ] {
+            assert_eq!(
+                arguments(text.into()),
+                json!({"card": "89490200001234567891"})
             );
         }
     }

@@ -151,11 +151,19 @@ impl IntentBuilder {
         let maps = self.policy.maps.for_caller(caller)?;
         maps.check()?;
 
+        // The model sees a tool by its alias, or behind its dispatcher.
+        let inner = maps.tools.inner_call(&Call {
+            server: &body.server,
+            tool: &body.tool,
+            arguments: &body.arguments,
+        });
+        let tool = inner.as_ref().map_or(&body.tool, |it| &it.tool).clone();
+        let dispatcher = inner.map(|it| it.dispatcher);
         let alias = body.tool_alias.clone().filter(|alias| *alias != body.tool);
-        let alias = alias.as_deref();
-        let rules = match alias {
-            Some(_) => self.policy.rules.latest(request.deadline).await?,
-            None => None,
+        let aliases = Vec::from_iter(alias.iter().chain(&dispatcher));
+        let rules = match aliases.as_slice() {
+            [] => None,
+            _ => self.policy.rules.latest(request.deadline).await?,
         };
 
         // The session's context fills in what the request leaves out.
@@ -171,10 +179,12 @@ impl IntentBuilder {
 
         // The client of a proxy may have listed the server's tools through another relay.
         let may_lack_hints = body.via == VIA_MCP && tree.state.is_partial;
-        let hints = self
-            .sessions
-            .hints(caller.name(), &body.server, &body.tool)?
-            .or_else(|| may_lack_hints.then(ToolHints::strictest));
+        let hints_of = |tool| self.sessions.hints(caller.name(), &body.server, tool);
+        let hints = match hints_of(&tool)? {
+            None if dispatcher.is_some() => hints_of(&body.tool)?.map(ToolHints::for_inner_tool),
+            hints => hints,
+        };
+        let hints = hints.or_else(|| may_lack_hints.then(ToolHints::strictest));
 
         let call = Call {
             server: &body.server,
@@ -185,13 +195,14 @@ impl IntentBuilder {
             .sessions
             .classifier(&maps, &call, &workspace, &tree)
             .await;
+        classifier.set_agent(caller.hook_map());
         if caller.hook_map().is_some() {
             classifier = classifier.holding_unmapped();
         }
-        if let Some(alias) = alias {
+        for alias in aliases {
             let rule = rules
                 .as_ref()
-                .and_then(|set| set.rule_for_alias(alias, &body.tool));
+                .and_then(|set| set.rule_for_alias(alias, &tool));
             classifier = classifier.with_alias(&call, alias, rule);
         }
         let mut reading = classifier.with_hints(hints.as_ref()).read(&call);

@@ -81,7 +81,7 @@ impl Grant {
         };
         let tool = intent.tool.as_ref()?;
 
-        let policy = maps.tools.token(&tool.server_id, &tool.name);
+        let policy = maps.tools.token_of(tool);
         Some(Self::under(policy, event, decided, maps))
     }
 

@@ -270,7 +270,7 @@ fn canonical_json(mut arguments: Value) -> String {
 }
 
 fn canonical(text: &str) -> String {
-    serde_json::from_str(text).map_or_else(|_| text.to_owned(), canonical_json)
+    proofline_tools::parse_exact(text.as_bytes()).map_or_else(|_| text.to_owned(), canonical_json)
 }
 
 fn read(payload: &Payload) -> Result<(Vec<u8>, &'static str), ApiError> {

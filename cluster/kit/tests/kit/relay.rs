@@ -4,6 +4,7 @@ mod admission;
 mod agentgateway;
 mod api;
 mod approvals;
+mod as_it_runs;
 mod background;
 mod claims;
 mod commands;

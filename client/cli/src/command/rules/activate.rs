@@ -104,10 +104,7 @@ pub(super) async fn run(
         );
     }
 
-    // Relays of earlier releases could not read such a map.
-    if !Feature::AccessTokens.is_in(active.apply_version) && bundle::gives_tokens(&maps) {
-        bail!("access tokens need apply version 4: run `proofline cluster upgrade`");
-    }
+    bundle::check_keys(&maps, active.apply_version)?;
 
     let combined = bundle::combined(&maps);
     err!("{}", dead_rules::warnings(&set, &combined));

@@ -129,7 +129,7 @@ fn read_file(path: &Path) -> Result<String> {
 /// Returns those of the maps that this release can read, as one.
 pub(super) fn combined(maps: &[BundleFile]) -> ToolMap {
     maps.iter()
-        .filter_map(|file| file.text.parse().ok())
+        .filter_map(|file| Some(file.text.parse::<ToolMap>().ok()?.named(&file.tool_maps)))
         .fold(ToolMap::default(), ToolMap::with)
 }
 
@@ -172,10 +172,15 @@ pub(super) fn candidates(
     Ok(maps)
 }
 
-/// Returns whether any of the maps gives a tool an access token.
-pub(super) fn gives_tokens(maps: &[BundleFile]) -> bool {
-    let gives = |file: &BundleFile| file.text.parse().is_ok_and(|map: ToolMap| map.has_tokens());
-    maps.iter().any(gives)
+/// Refuses a map that some relay of the log may be unable to read.
+pub(super) fn check_keys(maps: &[BundleFile], apply_version: u32) -> Result<()> {
+    for file in maps {
+        if let Ok(map) = file.text.parse::<ToolMap>() {
+            let checked = map.check_keys(apply_version);
+            checked.with_context(|| format!("the tool map {} cannot be activated", file.name))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the `rules` and the `bundle` of an activation. Rules stay readable in the command as

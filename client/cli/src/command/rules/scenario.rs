@@ -63,10 +63,11 @@ pub(super) fn run(rules: &str, maps: &ToolMap, files: &[PathBuf]) -> Result<Comm
     let mut played = Vec::new();
     for path in files {
         let text = proofline_client::read_text(path).with_context(|| path.display().to_string())?;
+        let json = proofline_tools::quote_long_numbers(text.as_bytes());
         let scenarios: serde_json::Result<Vec<Scenario>> = if text.trim_start().starts_with('[') {
-            serde_json::from_str(&text)
+            serde_json::from_slice(&json)
         } else {
-            serde_json::from_str(&text).map(|one| vec![one])
+            serde_json::from_slice(&json).map(|one| vec![one])
         };
         let scenarios =
             scenarios.with_context(|| format!("{} has no scenarios", path.display()))?;

@@ -138,7 +138,7 @@ impl<'a> TriedCall<'a> {
 
         let parse = |stored: &StoredContent| match stored {
             StoredContent::Whole(bytes) => Some(
-                serde_json::from_slice(bytes)
+                proofline_tools::parse_exact(bytes)
                     .unwrap_or_else(|_| String::from_utf8_lossy(bytes).into()),
             ),
             StoredContent::Partial | StoredContent::Forbidden => None,
@@ -163,11 +163,7 @@ impl<'a> TriedCall<'a> {
         let mut outcome = outcome.as_ref().and_then(call::outcome).cloned();
 
         if let Some(arguments) = self.arguments.as_ref().filter(|_| is_read) {
-            let call = Call {
-                server: &self.tool.server_id,
-                tool: &self.tool.name,
-                arguments,
-            };
+            let call = Call::from_recorded(&self.tool, arguments);
             intent = ledger.intent(&call);
             if let Some(result) = &self.result {
                 outcome = Some(ledger.outcome(&call, result));

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use crate::{
     arguments::ArgumentObject,
+    file_url,
     hints::{ArgumentRole, role_by_name},
     json_path::{JsonPath, PathRoot},
     program::{ProgramKind, ProgramTable, program_name},
@@ -109,11 +110,30 @@ impl<'a> ArgumentReader<'a> {
             }
         }
 
+        found.extend(self.file_urls(object));
+
         for (spec, _) in &mut found {
             spec.directory.clone_from(&directory);
             spec.hides_names |= object.is_nested;
         }
         found
+    }
+
+    /// Returns the files that an object's links and paths name by `file:` addresses.
+    pub(super) fn file_urls(&self, object: ArgumentObject<'_>) -> Option<TypedArgument> {
+        let is_address = |name: &str| {
+            matches!(
+                role_by_name(name),
+                Some(ArgumentRole::Link | ArgumentRole::File)
+            )
+        };
+        let addresses = object.members().filter(|(name, _)| is_address(name));
+        let files: Vec<_> = addresses
+            .flat_map(|(_, value)| leaves(value))
+            .filter_map(|address| file_url::path(&address))
+            .collect();
+
+        (!files.is_empty()).then(|| self.paths(&files.into()))
     }
 
     fn is_statement(&self, name: &str, value: &Value) -> bool {

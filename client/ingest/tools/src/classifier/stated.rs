@@ -7,7 +7,7 @@ use serde_json::Value;
 use thiserror::Error;
 
 use super::{Call, CallClassifier, needs_refusal};
-use crate::selection::MapSelection;
+use crate::{dispatch::dispatcher_of, long_numbers::parse_exact, selection::MapSelection};
 
 /// Why the maps cannot judge a call. It may name a value, so it must not enter the log.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -37,14 +37,11 @@ impl MapSelection {
             return Ok(());
         };
         let tool = stated.tool.clone().unwrap_or_default();
-        let parsed = arguments.map_or(Ok(Value::Null), serde_json::from_slice);
+        let parsed = arguments.map_or(Ok(Value::Null), parse_exact);
         let is_json = parsed.is_ok();
         let text = || String::from_utf8_lossy(arguments.unwrap_or_default());
-        let call = Call {
-            server: &tool.server_id,
-            tool: &tool.name,
-            arguments: &parsed.unwrap_or_else(|_| text().into()),
-        };
+        let arguments = parsed.unwrap_or_else(|_| text().into());
+        let call = Call::from_recorded(&tool, &arguments);
 
         let classifier = classifier(&call);
         let reading = classifier.read(&call);
@@ -77,11 +74,15 @@ impl MapSelection {
 }
 
 /// The tool keeps its name and server as stated, because rules and containments may name them.
-fn merge_intent(stated: &mut v1::ActionIntent, mapped: v1::ActionIntent) {
+/// Only a dispatcher gives way to the tool that it runs.
+pub(super) fn merge_intent(stated: &mut v1::ActionIntent, mapped: v1::ActionIntent) {
     if mapped.verb() != v1::ActionVerb::ToolCall || stated.verb() == v1::ActionVerb::Unspecified {
         stated.verb = mapped.verb;
     }
     if let (Some(stated), Some(mapped)) = (&mut stated.tool, mapped.tool) {
+        if dispatcher_of(&mapped).is_some() {
+            (stated.name, stated.r#type) = (mapped.name, mapped.r#type);
+        }
         stated.tier = stated.tier.max(mapped.tier);
         stated.declared_hints = stated.declared_hints.or(mapped.declared_hints);
     }

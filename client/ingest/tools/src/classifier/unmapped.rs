@@ -12,7 +12,7 @@ use super::{
     mapped_call::{MappedCall, MappedIntent},
 };
 use crate::{
-    arguments::visit_objects,
+    arguments::{ArgumentObject, visit_objects},
     effects::{is_plain, mark},
     json_path::{CallValues, SubjectMapper},
     map::ToolMap,
@@ -20,6 +20,7 @@ use crate::{
     program::Effect,
     spec::ToolSpec,
     tags::{OWN_WORK, has_tag, remove_tag, settle_qualifiers},
+    text_search::leaves,
     verbs::{NamedRisk, has, risk_by_name, words},
 };
 
@@ -29,12 +30,15 @@ const TARGET_ARGUMENTS: &str = "bucket database db host hostname namespace repo 
 const DESCRIPTIVE_TAGS: [&str; 3] = ["notes", "unreadable", "untrusted"];
 /// The most statements, commands and paths that are read, which keeps the time linear.
 const READINGS_MAX: usize = 512;
+/// After commands and statements of this length no further one is read. Each has its own limit.
+const CODE_BYTES_MAX: usize = 256 << 10;
 
-/// A call of a tool that is not in the map.
+/// A call of a tool that is not in the map, or that its entry may not describe.
 pub(super) struct UnmappedCall<'a> {
     pub(super) map: &'a ToolMap,
     pub(super) values: CallValues<'a>,
     pub(super) subjects: SubjectMapper<'a>,
+    pub(super) entry: Option<&'a ToolSpec>,
 }
 
 impl UnmappedCall<'_> {
@@ -43,6 +47,7 @@ impl UnmappedCall<'_> {
         let tool = known.intent.tool.clone().unwrap_or_default();
         self.add_targets(&mut known.outline);
         if !self.map.reads_unmapped() {
+            self.add_file_urls(known);
             return false;
         }
 
@@ -69,23 +74,75 @@ impl UnmappedCall<'_> {
         has_command
     }
 
+    /// Adds the risks of the files that the outermost arguments name by `file:` addresses.
+    pub(super) fn add_file_urls(&self, known: &mut MappedIntent) {
+        let tool = known.intent.tool.clone().unwrap_or_default();
+        let object = ArgumentObject {
+            value: self.values.arguments,
+            is_nested: false,
+            is_record: false,
+        };
+        let reader = ArgumentReader::new(&self.map.program, &tool.name);
+        let Some((spec, files)) = reader.file_urls(object) else {
+            return;
+        };
+
+        let values = CallValues {
+            matched: Some(&files),
+            ..self.values
+        };
+        self.add_reading(known, &spec, values, tool);
+
+        let resources = &mut known.intent.resources;
+        settle_qualifiers(resources);
+        *resources = self.map.fit(std::mem::take(resources));
+    }
+
+    fn add_reading(
+        &self,
+        known: &mut MappedIntent,
+        spec: &ToolSpec,
+        values: CallValues<'_>,
+        tool: v1::Tool,
+    ) {
+        let call = MappedCall {
+            lacks_record: false,
+            tool: spec,
+            values,
+            subjects: self.subjects,
+        };
+        add_guess(known, call.intent(self.map, tool));
+    }
+
     /// Reads each object of the arguments as if it were all of them. Returns whether one has a command.
     fn read_arguments(&self, known: &mut MappedIntent, tool: &v1::Tool) -> bool {
         let reader = ArgumentReader::new(&self.map.program, &tool.name);
-        let (mut readings, mut has_command, mut has_sql) = (0, false, false);
+        let (mut has_command, mut has_sql) = (false, false);
+        let (mut readings, mut code_bytes, mut is_cut) = (0, 0, false);
+
+        // The entry has read its own command, and knows the dialect.
+        let own_shell = self.entry.and_then(|entry| entry.shell.as_ref());
+        let read_commands = own_shell.map_or_else(Vec::new, |path| path.values(&self.values));
+
         let mut read = |spec: &ToolSpec, values: CallValues<'_>| {
-            readings += 1;
             has_command |= spec.shell.is_some() || !spec.runs.is_empty();
             has_sql |= spec.sql.is_some();
 
-            if readings <= READINGS_MAX {
-                let call = MappedCall {
-                    lacks_record: false,
-                    tool: spec,
-                    values,
-                    subjects: self.subjects,
-                };
-                add_guess(known, call.intent(self.map, tool.clone()));
+            let paths = spec.shell.iter().chain(&spec.sql).chain(&spec.code);
+            let code: Vec<_> = paths.flat_map(|path| path.values(&values)).collect();
+            if spec.shell.is_some() && !code.is_empty() && code == read_commands {
+                return;
+            }
+
+            readings += 1;
+            is_cut |= readings > READINGS_MAX || (code_bytes > CODE_BYTES_MAX && !code.is_empty());
+            if !is_cut {
+                code_bytes += code
+                    .into_iter()
+                    .flat_map(leaves)
+                    .map(|it| it.len())
+                    .sum::<usize>();
+                self.add_reading(known, spec, values, tool.clone());
             }
         };
 
@@ -120,7 +177,7 @@ impl UnmappedCall<'_> {
             }
         });
 
-        let is_whole = is_shallow && readings <= READINGS_MAX;
+        let is_whole = is_shallow && !is_cut;
         known.outline.is_unparsed |= !is_whole || (reader.runs() && !has_command && !has_sql);
         if !is_whole {
             known.mark_tool(Effect::NotUnderstood);
@@ -184,6 +241,14 @@ fn add_guess(known: &mut MappedIntent, guess: MappedIntent) {
     if risks.is_empty() {
         return;
     }
+
+    // The call's entry may have found the same.
+    risks.retain(|risk| {
+        let mut found = known.intent.resources.iter();
+        !found.any(|it| {
+            it.uri == risk.uri && it.tags == risk.tags && it.environment >= risk.environment
+        })
+    });
 
     // Rules are milder in development, and nothing says that this call is.
     for resource in &mut risks {

@@ -6,6 +6,7 @@ use regex::bytes::Regex;
 
 use super::{Command, Context, Stream, Walker, secret_names::is_secret_name};
 use crate::{
+    file_url,
     program::{Effect, Invocation, ProgramKind, program_name},
     shell::Dialect,
     verbs::has,
@@ -369,6 +370,7 @@ impl Walker<'_> {
             return;
         }
         let (code, strings) = split_strings(text);
+        self.inline_requests(interpreter, text, &code, &strings);
         if is_download(text) && text.starts_with("$(") {
             self.run_script(&Stream::Download, self.dialect);
         }
@@ -426,8 +428,13 @@ impl Walker<'_> {
             if reads_variables && is_secret_name(word) && !word.contains(char::is_lowercase) {
                 self.secret_variable(word);
             } else if word.contains(['.', '/']) || word.starts_with("id_") {
+                if !self.count_words(1) {
+                    return;
+                }
+
                 // The code may join it to any directory.
-                let path = self.workspace.resolve(word);
+                let file = file_url::path(word);
+                let path = self.workspace.resolve(file.as_deref().unwrap_or(word));
                 self.effects.record_read(&path);
                 self.effects.writes.extend(writes.then(|| path.to_string()));
             }

@@ -21,6 +21,9 @@ pub(super) const HOST_VARIABLES: [&str; 5] = [
     "SQLCMDSERVER",
 ];
 
+/// Each token of a statement takes about a hundred bytes.
+const SQL_BYTES_MAX: usize = 512 << 10;
+
 /// Options and subcommands that announce a statement.
 const STATEMENT_WORDS: &str = "c command e execute q query sql";
 
@@ -57,6 +60,11 @@ impl LineEffects {
 
     /// Adds the verbs and tables of some statements to the current step, and returns their effect.
     fn read_statements(&mut self, text: &str) -> SqlEffect {
+        let (text, rest) = text.split_at(text.floor_char_boundary(SQL_BYTES_MAX));
+        if !rest.is_empty() {
+            self.mark_too_long();
+        }
+
         let Some(statements) = sql::read(text) else {
             // The statements before an open quote or comment still run.
             self.outline.is_unparsed = true;

@@ -5,7 +5,7 @@ use proofline_format::matches_glob;
 use super::{Command, Context, LineEffects, Stream, Walker, naming::last_step};
 use crate::{
     program::{Effect, ProgramKind},
-    shell::Dialect,
+    shell::{Dialect, WORDS_MAX},
     workspace::{FilePath, Location, PATH_BYTES_MAX, Workspace},
 };
 
@@ -152,6 +152,13 @@ impl Walker<'_> {
         self.record_change(path);
         self.effects.has_other_commands = true;
         let is_all = removal == Removal::Recursive;
+
+        // The conditions say which of these have no copy.
+        let ignored = self.workspace.ignored_files_in(path).filter(|_| is_all);
+        self.effects
+            .changes
+            .extend(ignored.map(FilePath::to_string));
+
         let effect = match self.workspace.locate(path) {
             _ if is_all && self.workspace.is_vital(path) => Effect::Destroy,
             Location::InProject if is_all && self.workspace.may_lose_work(path) => Effect::Discard,
@@ -334,6 +341,11 @@ impl Walker<'_> {
             None | Some("-") => FilePath::unknown(),
             Some(word) => self.workspace.resolve(word),
         };
+
+        // Each later word would repeat it.
+        if self.workspace.cwd.steps().map(str::len).sum::<usize>() > PATH_BYTES_MAX {
+            self.workspace.cwd = FilePath::unknown();
+        }
         Stream::Terminal
     }
 
@@ -620,7 +632,7 @@ impl Walker<'_> {
         );
         let paths = match &command.context.input {
             Stream::Paths(paths) => paths.to_vec(),
-            Stream::Text(text) => self.paths(text.split_whitespace()),
+            Stream::Text(text) => self.paths(text.split_whitespace().take(WORDS_MAX + 1)),
             _ => vec![FilePath::unknown().join([SELECTED])],
         };
         let words = words
@@ -653,7 +665,7 @@ impl Walker<'_> {
                 .filter(|_| has_marker)
                 .map(|word| word.len() + word.matches(marker).count() * path.len())
                 .sum();
-            if !self.spend(uses + words.len()) {
+            if !self.count_words(words.len() + 1) || !self.spend(uses + words.len()) {
                 return;
             }
             let mut words: Vec<_> = words

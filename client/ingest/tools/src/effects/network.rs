@@ -2,7 +2,8 @@
 
 use super::{Command, Stream, Walker, names_production, naming::CommandName};
 use crate::{
-    program::{Effect, Invocation, Operand},
+    file_url,
+    program::{Effect, Invocation, Operand, ProgramKind},
     shell::Dialect,
     workspace::Workspace,
 };
@@ -10,6 +11,7 @@ use crate::{
 const METHOD_OPTIONS: [&str; 4] = ["-X", "--request", "--method", "-method"];
 const WRITE_METHODS: [&str; 4] = ["DELETE", "PATCH", "POST", "PUT"];
 const OUTPUT_OPTIONS: [&str; 4] = ["-o", "--output", "--output-document", "-outfile"];
+const UPLOAD_OPTIONS: [&str; 2] = ["-T", "--upload-file"];
 const BODY_OPTIONS: [&str; 10] = [
     "-d",
     "-F",
@@ -35,6 +37,45 @@ impl Walker<'_> {
                 self.effects.uses_network = true;
                 self.effects.record_read(&self.workspace.resolve(name));
             }
+        }
+    }
+
+    /// Reads the words that are addresses: a `file:` one as its file, and one into which the shell
+    /// substitutes something as a request, whichever program gets it.
+    pub(super) fn read_addresses(&mut self, command: &Command<'_>) {
+        let kind = command.spec.kind;
+        if matches!(kind, Some(ProgramKind::Print | ProgramKind::Search)) {
+            return;
+        }
+
+        let options = command.invocation.options.iter();
+        let values = options.filter_map(|option| option.value);
+        for word in command.invocation.texts().chain(values) {
+            if word.starts_with("http") && word.contains("://") && word.contains("$(") {
+                self.record_request(word);
+            }
+
+            let Some(file) = file_url::path(word).filter(|_| kind != Some(ProgramKind::Names))
+            else {
+                continue;
+            };
+            let file = self.workspace.resolve(&file);
+            if kind == Some(ProgramKind::Download) && command.invocation.has(&UPLOAD_OPTIONS) {
+                self.write_file(file, Stream::Unknown);
+            } else {
+                self.read_file(file);
+            }
+        }
+    }
+
+    /// Notes an address on another machine. A host in a variable is the developer's own choice.
+    pub(super) fn record_request(&mut self, address: &str) {
+        let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
+        let has_own_host = (rest.starts_with('$') && !rest.starts_with("$("))
+            || host_of(address).is_some_and(is_local);
+
+        if !has_own_host && self.count_words(1) {
+            self.effects.outline.requests.insert(address.to_owned());
         }
     }
 
@@ -97,7 +138,15 @@ impl Walker<'_> {
             }
 
             let effect = match method.as_str() {
-                "GET" | "HEAD" | "OPTIONS" => continue,
+                "GET" | "HEAD" | "OPTIONS" => {
+                    // With `-G` the data goes into the query, and with `-X GET` beside it.
+                    let data = bodies.iter().filter_map(|body| body.value);
+                    let query: String = data.flat_map(|value| ["?", value]).collect();
+                    if self.spend(query.len()) {
+                        self.record_request(&format!("{url}{query}"));
+                    }
+                    continue;
+                }
                 "DELETE" => Effect::Discard,
                 _ => Effect::Publish,
             };

@@ -47,6 +47,8 @@ pub(crate) struct LineEffects {
     pub(crate) hides_names: bool,
     /// How often a file other than a device was changed.
     pub(super) change_count: usize,
+    /// How many words of the call's commands have been read.
+    pub(super) word_count: usize,
     /// The URIs of those whose name does not depend on an unknown directory or on a pattern.
     pub(super) changed_files: BTreeSet<String>,
     /// Something other than a read is among the commands.
@@ -97,6 +99,17 @@ impl LineEffects {
         }
         if is_production || !is_harmless {
             self.findings.insert((effect, uri, is_production));
+        }
+    }
+
+    /// Notes that the rest of the call is not read, so a second person must see it.
+    pub(super) fn mark_too_long(&mut self) {
+        const URI: &str = "command:not-understood/too-long";
+
+        (self.outline.is_unparsed, self.may_be_shared) = (true, true);
+        self.mark_unread_code();
+        if self.risks.last().is_none_or(|(uri, _)| uri != URI) {
+            self.add(Effect::NotUnderstood, URI.to_owned(), false);
         }
     }
 

@@ -121,6 +121,10 @@ impl Walker<'_> {
             }
             rest = rest.split_at(length).1;
         }
+
+        if words.len() > 1 && !self.count_words(words.len() - 1) {
+            words.truncate(1);
+        }
         words
     }
 

@@ -1,5 +1,7 @@
 //! Splits a shell line into commands: words, quotes, operators, substitutions and here-documents.
 
+use super::{Extent, WORDS_MAX};
+
 /// Deepest substitution that is read as one; the commands of what lies deeper are found as if it
 /// stood beside it.
 const DEPTH_MAX: usize = 32;
@@ -51,6 +53,8 @@ pub(super) struct LineParser<'a> {
     subshells: Vec<(usize, bool)>,
     /// Something was nested too deeply to be read as it would run.
     is_too_deep: bool,
+    /// The words so far, with those of the lines around this one.
+    word_count: usize,
 }
 
 /// Whether a list of commands is inside `$(...)`.
@@ -61,12 +65,18 @@ enum ListKind {
 }
 
 impl<'a> LineParser<'a> {
-    /// Returns the commands of a line, those inside of others first, and whether it could follow
-    /// all nesting.
-    pub(super) fn read(text: &'a str) -> (Vec<ShellCommand>, bool) {
+    /// Returns the commands of a line, those inside of others first.
+    pub(super) fn read(text: &'a str) -> (Vec<ShellCommand>, Extent) {
         let mut line = Self::new(text, 0);
         line.list(ListKind::Plain);
-        let is_complete = !line.is_too_deep;
+        let extent = if line.word_count > WORDS_MAX {
+            Extent::TooLong
+        } else if line.is_too_deep {
+            Extent::TooDeep
+        } else {
+            Extent::Whole
+        };
+
         let mut commands = line.finish();
         commands
             .iter_mut()
@@ -74,7 +84,7 @@ impl<'a> LineParser<'a> {
             .for_each(|(index, command)| {
                 command.upstream = index.checked_sub(1).filter(|_| command.is_piped)
             });
-        (commands, is_complete)
+        (commands, extent)
     }
 
     fn new(text: &'a str, depth: usize) -> Self {
@@ -87,6 +97,7 @@ impl<'a> LineParser<'a> {
             documents_read: 0,
             subshells: Vec::new(),
             is_too_deep: false,
+            word_count: 0,
         }
     }
 
@@ -128,6 +139,7 @@ impl<'a> LineParser<'a> {
         let outer = self.subshells.len();
         while let Some(it) = self.peek() {
             match it {
+                _ if self.word_count > WORDS_MAX => self.at = self.text.len(),
                 ' ' | '\t' | '\r' => drop(self.bump()),
                 // A line continuation.
                 '\\' if self.eat("\\\n") => (),
@@ -197,6 +209,8 @@ impl<'a> LineParser<'a> {
     }
 
     fn word(&mut self) -> String {
+        self.word_count += 1;
+
         let mut word = String::new();
         while let Some(it) = self.peek() {
             match it {
@@ -325,7 +339,9 @@ impl<'a> LineParser<'a> {
     fn read_inside(&mut self, text: &str, read: impl FnOnce(&mut LineParser<'_>)) {
         if self.depth < DEPTH_MAX {
             let mut line = LineParser::new(text, self.depth + 1);
+            line.word_count = self.word_count;
             read(&mut line);
+            self.word_count = line.word_count;
             self.is_too_deep |= line.is_too_deep || self.depth + 1 == DEPTH_MAX;
             for mut command in line.finish() {
                 let is_data = command.is_data;

@@ -3,26 +3,33 @@
 
 use std::{iter::Peekable, str::Chars};
 
-use super::{Dialect, line::ShellCommand};
+use super::{Dialect, Extent, WORDS_MAX, line::ShellCommand};
 use crate::verbs::has;
 
 /// Returns the commands of a line in the order in which they run. A group in brackets or braces is
 /// read as commands of its own, and leaves the word `$(…)` in its place. Variables are spelled as
 /// in a POSIX shell.
-pub(super) fn read(text: &str, dialect: Dialect) -> Vec<ShellCommand> {
+pub(super) fn read(text: &str, dialect: Dialect) -> (Vec<ShellCommand>, Extent) {
     let mut reader = Reader {
         rest: text.chars().peekable(),
         dialect,
         found: Vec::new(),
         current: PartialCommand::default(),
         outer: Vec::new(),
+        word_count: 0,
     };
+    let mut extent = Extent::Whole;
     while let Some(character) = reader.rest.next() {
+        if reader.word_count + reader.outer.len() > WORDS_MAX {
+            extent = Extent::TooLong;
+            break;
+        }
         reader.step(character);
     }
+
     while reader.close_group() {}
     reader.end_command();
-    reader.found
+    (reader.found, extent)
 }
 
 fn is_keyword(word: &str) -> bool {
@@ -39,6 +46,7 @@ struct Reader<'a> {
     current: PartialCommand,
     /// The commands around the groups that are open.
     outer: Vec<PartialCommand>,
+    word_count: usize,
 }
 
 #[derive(Default)]
@@ -213,6 +221,8 @@ impl Reader<'_> {
             ..
         } = &mut self.current;
         let Some(word) = word.take() else { return };
+        self.word_count += 1;
+
         match (redirection.take(), command.words.as_slice()) {
             (Some(way), _) => command.redirections.push((way, word)),
             // `$name = value` is an assignment, and `$name = command …` also a command.

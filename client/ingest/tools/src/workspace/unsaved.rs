@@ -18,27 +18,32 @@ pub struct UnsavedWork {
     folders: Vec<String>,
     /// Git has not vouched for anything in or below these.
     unknown: Vec<String>,
+    /// Files that git ignores, outside the folders that it ignores as a whole.
+    ignored: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct UnsavedFolders {
     folders: Arc<[FilePath]>,
     unknown: Arc<[FilePath]>,
+    ignored: Arc<[FilePath]>,
 }
 
 impl Workspace {
     /// Takes what a hook reports of uncommitted files.
     pub fn with_unsaved(mut self, work: &UnsavedWork) -> Self {
         let resolve = |names: &[String]| names.iter().map(|name| self.resolve(name)).collect();
-        self.unsaved = if work.folders.len() + work.unknown.len() <= FOLDERS_MAX {
+        let count = (work.folders.len() + work.unknown.len()).max(work.ignored.len());
+        self.unsaved = if count <= FOLDERS_MAX {
             UnsavedFolders {
                 folders: resolve(&work.folders),
                 unknown: resolve(&work.unknown),
+                ignored: resolve(&work.ignored),
             }
         } else {
             UnsavedFolders {
-                folders: Arc::default(),
                 unknown: Arc::new([FilePath::root([])]),
+                ..UnsavedFolders::default()
             }
         };
         self
@@ -47,13 +52,29 @@ impl Workspace {
     /// Returns whether removing a path or a pattern, with all in it, may lose uncommitted files.
     pub(crate) fn may_lose_work(&self, removed: &FilePath) -> bool {
         let removed = removed.without_wildcard();
-        let overlaps = |folder: &FilePath| {
-            let mut steps = removed.steps().zip(folder.steps());
-            removed.is_absolute()
-                && steps.all(|(pattern, step)| pattern == step || matches_glob(pattern, step))
-        };
-        let is_removed = |it: &FilePath| it.steps.len() >= removed.steps.len() && overlaps(it);
+        let mut folders = self.unsaved.folders.iter();
+        let mut unknown = self.unsaved.unknown.iter();
 
-        self.unsaved.folders.iter().any(is_removed) || self.unsaved.unknown.iter().any(overlaps)
+        folders.any(|it| removed.may_hold(it)) || unknown.any(|it| removed.may_overlap(it))
+    }
+
+    /// Returns the ignored files that go with a path or a pattern, and all in it.
+    pub(crate) fn ignored_files_in(&self, removed: &FilePath) -> impl Iterator<Item = &FilePath> {
+        let removed = removed.without_wildcard();
+        let files = self.unsaved.ignored.iter();
+        files.filter(move |file| removed.may_hold(file))
+    }
+}
+
+impl FilePath {
+    fn may_hold(&self, other: &Self) -> bool {
+        other.steps.len() >= self.steps.len() && self.may_overlap(other)
+    }
+
+    /// Returns whether one of the two lies in the other. The steps of this one may be patterns.
+    fn may_overlap(&self, other: &Self) -> bool {
+        let mut steps = self.steps().zip(other.steps());
+        self.is_absolute()
+            && steps.all(|(pattern, step)| pattern == step || matches_glob(pattern, step))
     }
 }

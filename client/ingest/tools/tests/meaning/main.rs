@@ -7,14 +7,18 @@
     clippy::indexing_slicing
 )]
 
+mod addresses;
 mod approvers;
 mod commands;
+mod dispatchers;
 mod exceptions;
 mod form;
 mod guesses;
 mod hostile;
+mod long_commands;
 mod maps;
 mod mistakes;
+mod namesakes;
 mod nesting;
 mod operands;
 mod other_ways;

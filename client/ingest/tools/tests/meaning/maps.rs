@@ -1,7 +1,7 @@
 //! The shipped maps: every tool of each agent, and what real arguments mean.
 
 use proofline_proto::v1::{self, ActionVerb as Verb, RiskTier as Tier};
-use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap};
+use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap, Workspace};
 use serde_json::{Value, json};
 
 use super::{intent, tags, uris};
@@ -287,7 +287,17 @@ fn calls_map_alike_for_every_agent() {
             page,
         ),
     ] {
-        let intent = intent(&ToolMap::shipped(map).unwrap(), "", tool, &arguments);
+        let tools = ToolMap::shipped(map).unwrap();
+        let mut classifier = CallClassifier::new(&tools, "", &Pseudonyms::AsGiven)
+            .in_workspace(Workspace::assumed());
+        classifier.set_agent(Some(map));
+        let call = Call {
+            server: "",
+            tool,
+            arguments: &arguments,
+        };
+
+        let intent = classifier.intend(&call).intent;
         let found = (
             intent.verb(),
             intent.tool.as_ref().unwrap().tier(),

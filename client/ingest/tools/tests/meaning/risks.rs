@@ -33,7 +33,7 @@ const ROUTINE: &str = "
     git push -u origin fix/totals
     git push --force-with-lease origin HEAD:fix/totals 2>&1 | tail -3
     gh pr create --title Totals --body-file /tmp/body.md
-    gh api repos/acme/shop/pulls/4/comments/9/replies -f body=Done
+    gh api repos/{owner}/{repo}/pulls/4/comments/9/replies -f body=Done
     npm ci && pnpm install --frozen-lockfile && yarn
     pip install -r requirements.txt; pip install -e '.[test]'; uv sync --extra dev
     ssh app@web1.shop.example 'uptime; sudo journalctl -u shop | tail'
@@ -255,7 +255,8 @@ fn own_notes_are_no_target() {
             tool: "Write",
             arguments: &json!({ "file_path": path }),
         };
-        let classifier = CallClassifier::new(&map, "", &Pseudonyms::AsGiven);
+        let mut classifier = CallClassifier::new(&map, "", &Pseudonyms::AsGiven);
+        classifier.set_agent(Some("claude-code"));
         let workspace = Workspace::new("/home/ada/shop", "/home/ada/shop");
         classifier
             .in_workspace(workspace)

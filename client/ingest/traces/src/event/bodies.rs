@@ -102,13 +102,16 @@ pub(super) fn tool_call<'a>(
         arguments: &arguments,
     };
 
+    classifier.set_agent(span.dialect.and_then(Dialect::tool_map));
+    let is_dispatched = classifier.is_dispatched(&call);
+
     // An import records only the name of a tool that no map knows. A live call is classified
     // anyway: a proxy may report it too, and the ledger pairs the two by the digest of the
     // arguments.
     let CallIntent {
         mut intent,
         arguments: exact,
-    } = match is_live || classifier.knows(&call) {
+    } = match is_live || is_dispatched || classifier.knows(&call) {
         true => classifier.intend(&call),
         false => CallIntent {
             intent: v1::ActionIntent {
@@ -132,11 +135,15 @@ pub(super) fn tool_call<'a>(
         CallEffects::default()
     };
 
-    let tier = intent.tool.as_ref().map(v1::Tool::tier).unwrap_or_default();
+    let read_tool = intent.tool.take().unwrap_or_default();
+    let (name, r#type) = match is_dispatched {
+        true => (read_tool.name, read_tool.r#type),
+        false => (name, span.text_or_empty(Field::ToolType)),
+    };
     intent.tool = Some(v1::Tool {
-        tier: tier.into(),
+        tier: read_tool.tier,
         call_id: span.id(Field::CallId).unwrap_or_default(),
-        r#type: span.text_or_empty(Field::ToolType),
+        r#type,
         server_id: server,
         name,
         ..Default::default()

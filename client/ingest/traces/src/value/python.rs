@@ -3,7 +3,7 @@
 
 use std::{iter::Peekable, str::Chars};
 
-use serde_json::{Map, Number, Value};
+use serde_json::{Map, Value};
 
 const DEPTH_MAX: usize = 64;
 
@@ -128,7 +128,8 @@ impl LiteralParser<'_> {
             "None" => Some(Value::Null),
             "True" => Some(Value::Bool(true)),
             "False" => Some(Value::Bool(false)),
-            _ => word.parse::<Number>().ok().map(Value::Number),
+            _ if word.starts_with(char::is_alphabetic) => None,
+            _ => proofline_tools::parse_exact(word.as_bytes()).ok(),
         }
     }
 }
