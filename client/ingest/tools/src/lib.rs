@@ -42,9 +42,11 @@ mod amount;
 mod arguments;
 mod classifier;
 mod condition;
+mod dispatch;
 mod draft;
 mod effects;
 mod enums;
+mod file_url;
 mod hints;
 mod json_path;
 mod long_numbers;
@@ -73,6 +75,7 @@ pub use classifier::{
     Call, CallClassifier, CallEffects, CallIntent, CallReading, UNREADABLE, UnreadCall,
     UnreadableValue, needs_refusal,
 };
+pub use dispatch::InnerCall;
 pub use draft::draft_map;
 pub use hints::ToolHints;
 pub use json_path::differs_only_in_case;
