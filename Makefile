@@ -157,7 +157,7 @@ released: setup ## try the newest release's programs, and older data, with today
 	cargo build $(PROGRAMS)
 	PROOFLINE_RELEASED=$(CACHE)/releases .ci/test.sh --test released -- \
 		approvals:: clients:: contract::chart contract::plan_gives contract::relay_api imports:: mixed:: packages:: programs:: \
-		rules::rule_packs_judge_as_before::v0_7 upgrade::
+		rules::rule_packs_judge_as_before::v0_7 upgrade:: verdicts::no_scenario verdicts::released_relay
 	@echo "released: SKIPPED the tests of the releases' recorded data, gRPC descriptors and command lines, which only FROM has. \`make test\` opens a small archive of each release"
 endif
 

@@ -12,7 +12,7 @@ mod classifier;
 mod keys;
 mod maps;
 
-use std::{borrow::Cow, path::Path};
+use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow};
 use proofline_filter::{NameError, TenantFilter, TenantKeys, exceeded_limit, truncate_event};
@@ -113,7 +113,7 @@ impl FilterService {
             let is_intent = matches!(event.body, Some(Body::ActionIntent(_)));
             for content in &mut item.content {
                 content.data = if is_intent && content.name == ARGUMENTS {
-                    redactor.redact_payload(&with_exact_numbers(&content.data))
+                    redactor.redact_payload(&proofline_tools::with_exact_numbers(&content.data))
                 } else {
                     redactor.strict().redact_payload(&content.data)
                 };
@@ -233,14 +233,6 @@ fn binding_call(request: &v1::GetSessionBindingRequest) -> v1::LedgerCall {
 }
 
 /// Fails for a field that would be lost, and that the filter could not look into.
-/// Redaction may write JSON anew, which would round a long number.
-fn with_exact_numbers(arguments: &[u8]) -> Cow<'_, [u8]> {
-    match arguments.trim_ascii_start() {
-        [b'{' | b'[', ..] => proofline_tools::quote_long_numbers(arguments),
-        _ => Cow::Borrowed(arguments),
-    }
-}
-
 fn decode(encoded: &[u8]) -> Result<v1::Event> {
     let event = v1::Event::decode(encoded).context("not an event")?;
     anyhow::ensure!(

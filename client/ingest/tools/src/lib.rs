@@ -79,7 +79,7 @@ pub use dispatch::InnerCall;
 pub use draft::draft_map;
 pub use hints::ToolHints;
 pub use json_path::differs_only_in_case;
-pub use long_numbers::{parse_exact, quote_long_numbers};
+pub use long_numbers::{parse_exact, quote_long_numbers, with_exact_numbers};
 pub use map::ToolMap;
 pub use name::without_server;
 pub use origin::{ResultText, SearchableText, SessionText, SessionTexts};

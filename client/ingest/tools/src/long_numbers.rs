@@ -18,6 +18,15 @@ pub fn parse_exact(json: &[u8]) -> serde_json::Result<Value> {
     serde_json::from_slice(&quote_long_numbers(json))
 }
 
+/// Prepares arguments, which need not be JSON, for redaction. That may write JSON anew, and so round
+/// a long number.
+pub fn with_exact_numbers(arguments: &[u8]) -> Cow<'_, [u8]> {
+    match arguments.trim_ascii_start() {
+        [b'{' | b'[', ..] => quote_long_numbers(arguments),
+        _ => Cow::Borrowed(arguments),
+    }
+}
+
 /// Puts quotes around each number in JSON that parsing would round.
 pub fn quote_long_numbers(json: &[u8]) -> Cow<'_, [u8]> {
     let mut quoted = Vec::new();

@@ -76,6 +76,7 @@ mod rules;
 mod stored;
 mod turns;
 mod upgrade;
+mod verdicts;
 mod waiting;
 
 use std::{

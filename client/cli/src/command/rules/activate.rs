@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 use proofline_ledger::{ENGINE, RuleSet};
 use proofline_proto::{
@@ -18,8 +18,7 @@ use super::{
 };
 use crate::{
     arguments::SigningArguments,
-    command::signing::{Submission, rule_changes_text, sign_and_submit},
-    exit::Exit,
+    command::signing::{rule_changes_text, submit_all},
     output::CommandOutput,
     prompt,
 };
@@ -215,36 +214,9 @@ pub(super) async fn run(
         }));
     }
 
-    let mut submission = submit_all(commands, arguments.signing, connection).await?;
+    let label = |it: &Action| format!("exceptions of {}", it.tenant_id().unwrap_or_default());
+    let mut submission = submit_all(commands, label, arguments.signing, connection).await?;
     submission.details().simulation = found;
     submission.details().changes = Some(changes);
     Ok(submission.into())
-}
-
-/// Submits commands in order, and returns the first one's document with the text of all. With
-/// `--sign-to FILE`, the second goes to FILE.2, and so on.
-async fn submit_all(
-    commands: Vec<Action>,
-    mut signing: SigningArguments,
-    connection: &Connection,
-) -> Result<Submission> {
-    let mut commands = commands.into_iter();
-    let first = commands.next().expect("an activation has a command");
-    let mut all = sign_and_submit(first, &signing, connection).await?;
-
-    let file = signing.sign_to.take();
-    for (number, action) in (2..).zip(commands) {
-        let what = format!("exceptions of {}", action.tenant_id().unwrap_or_default());
-        signing.sign_to = file
-            .as_ref()
-            .map(|it| it.with_added_extension(number.to_string()));
-
-        let next = sign_and_submit(action, &signing, connection).await;
-        let next = next.with_context(|| format!("the {what} were not activated: repeat this"))?;
-        all.text += &format!("{}: {}", escape(&what), next.text);
-        if all.exit == Exit::Done {
-            all.exit = next.exit;
-        }
-    }
-    Ok(all)
 }

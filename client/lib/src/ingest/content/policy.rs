@@ -10,6 +10,7 @@ use proofline_proto::{
     },
     v1::{self, event::Body},
 };
+use proofline_tools::with_exact_numbers;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
@@ -133,7 +134,9 @@ impl ContentPolicy {
             ARGUMENTS,
             JSON,
             salt,
-            self.0.redactor().redact_payload(exact.as_bytes()),
+            self.0
+                .redactor()
+                .redact_payload(&with_exact_numbers(exact.as_bytes())),
         );
 
         if let Some(Body::ActionIntent(action)) = &mut intent.body {

@@ -120,11 +120,7 @@ pub(super) fn resolve_paths(
         return Ok(());
     };
 
-    let call = Call {
-        server: &tool.server_id,
-        tool: &tool.name,
-        arguments: &arguments,
-    };
+    let call = Call::from_recorded(tool, &arguments);
     let read = CallClassifier::new(tools, "", &Pseudonyms::AsGiven)
         .in_workspace(workspace)
         .intend(&call)
