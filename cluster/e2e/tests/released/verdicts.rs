@@ -254,13 +254,8 @@ async fn released_relay_reads_all_that_today_activates() {
     old.activate(&format!("proofline coding-agents airline{maps}"), &[]);
 
     // The ledger allows only what the activated maps have read.
-    let command = |line: &str| json!({ "command": line });
-    let run = Run::asking(
-        "shipped",
-        "",
-        "run_in_terminal",
-        &[command("ls"), command("rm -rf ~")],
-    );
+    let files = ["README.md", "~/.ssh/id_ed25519"].map(|path| json!({ "file_path": path }));
+    let run = Run::asking("shipped", "", "Read", &files);
     let answers = [old.judge(&run, 0).await, old.judge(&run, 1).await];
     assert_eq!(answers, [Answer::Pass, Answer::Denial]);
 
