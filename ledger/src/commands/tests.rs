@@ -226,7 +226,8 @@ fn command_belongs_to_the_tenant_it_names() {
         message, action, ..
     } in every_command()
     {
-        let names_one = format!("{action:?}").contains("tenant_id: \"tenant_id\"");
+        let fields = format!("{action:?}").replace("Some(", "");
+        let names_one = fields.contains("tenant_id: \"tenant_id\"");
         assert_eq!(
             owner_of(&action) == Owner::Tenant("tenant_id"),
             names_one,

@@ -19,6 +19,7 @@ use self::{
     reading::arguments_around,
 };
 use crate::{
+    call::Call,
     dispatch::InnerCall,
     hints::ToolHints,
     json_path::{CallValues, JsonPath, SubjectMapper},
@@ -112,18 +113,6 @@ impl fmt::Display for UnreadableValue {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "`{}` {}", self.path, self.problem)
     }
-}
-
-/// A tool call, as an agent makes it.
-#[derive(Clone, Copy, Debug)]
-pub struct Call<'a> {
-    /// The MCP server. Empty if the tool is the agent's own, or if the server's name is part of the
-    /// tool's.
-    pub server: &'a str,
-    /// The tool, with or without a server's name in front.
-    pub tool: &'a str,
-    /// The tool's arguments; null if they are unknown.
-    pub arguments: &'a Value,
 }
 
 /// The classification of a call before it runs.

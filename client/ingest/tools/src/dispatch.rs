@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
-    classifier::Call,
+    call::Call,
     json_path::{CallValues, JsonPath, PathRoot},
     long_numbers::parse_exact,
     map::ToolMap,

@@ -40,6 +40,7 @@
 
 mod amount;
 mod arguments;
+mod call;
 mod classifier;
 mod condition;
 mod dispatch;
@@ -71,9 +72,10 @@ mod verbs;
 mod workspace;
 mod writing_scope;
 
+pub use call::Call;
 pub use classifier::{
-    Call, CallClassifier, CallEffects, CallIntent, CallReading, UNREADABLE, UnreadCall,
-    UnreadableValue, needs_refusal,
+    CallClassifier, CallEffects, CallIntent, CallReading, UNREADABLE, UnreadCall, UnreadableValue,
+    needs_refusal,
 };
 pub use dispatch::InnerCall;
 pub use draft::draft_map;

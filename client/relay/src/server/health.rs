@@ -9,8 +9,12 @@ use axum::{
 use serde::Serialize;
 
 use crate::{
-    delivery::progress::DeliveryCounters, identity::listener::ListenerCertificate, ingress::Relay,
-    protocol::response::response, storage::fault::FaultCause, tenant::Tenant,
+    delivery::progress::DeliveryCounters,
+    identity::listener::ListenerCertificate,
+    ingress::Relay,
+    protocol::response::response,
+    storage::fault::{Fault, FaultCause},
+    tenant::Tenant,
 };
 
 #[derive(Serialize)]
@@ -128,10 +132,9 @@ impl Relay {
         // Faults on the ledger's side leave the relay healthy: events wait on its disk.
         let takes_events = !faults.iter().any(|(_, fault)| fault.cause.stops_intake());
         // One tenant's fault must not take the relay from the others.
-        let without_verdicts = faults
-            .iter()
-            .filter(|(_, fault)| fault.cause == FaultCause::NoVerdicts);
-        let serves_nobody = without_verdicts.count() >= tenants().count();
+        let stops_calls = |(_, fault): &&(_, Fault)| fault.cause == FaultCause::NoVerdicts;
+        let refused = faults.iter().filter(stops_calls).count() + self.unserved.len();
+        let serves_nobody = refused > 0 && refused == self.tenants.len() + self.unserved.len();
         let status = if takes_events && !serves_nobody && invalid_certificate.is_none() {
             StatusCode::OK
         } else {
