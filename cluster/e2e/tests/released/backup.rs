@@ -56,7 +56,8 @@ fn offline_check_finds_bit_flip_in_every_file(version: Version) {
         Version::V0_3 => "628",
         Version::V0_4 => "603",
         Version::V0_5 => "647",
-        _ => "653",
+        Version::V0_6 => "653",
+        _ => "716",
     };
     assert_eq!(
         lacks(

@@ -240,7 +240,11 @@ fn breaking_changes(path: &str, old: &Value, new: &Value) -> Vec<String> {
 fn relay_api_is_backward_compatible() {
     let read =
         |path: &Path| serde_saphyr::from_str::<Value>(&fs::read_to_string(path).unwrap()).unwrap();
-    let old = read(&NEWEST.file("openapi.yaml"));
+    let mut old = read(&NEWEST.file("openapi.yaml"));
+    // A longer timeout was refused, and is now shortened.
+    let timeout = &mut old["components"]["schemas"]["Question"]["properties"]["timeout_ms"];
+    timeout.as_object_mut().unwrap().remove("maximum").unwrap();
+
     // The relay's own tests compare this file with its code.
     let mut new = read(&in_checkout("client/relay/openapi.yaml"));
     assert_eq!(breaking_changes("", &old, &new), [""; 0]);

@@ -133,6 +133,8 @@ fn released_python_tests_still_pass() {
     succeed(
         python(&PYTHON_TOOLS.join("pytest"), &in_checkout("client/python"))
             .args(["-q", "--ignore=tests/collector"])
+            // It tests a private function, whose work the relay does.
+            .arg("--ignore=tests/test_results.py")
             .current_dir(release.path("client/python")),
     );
 }

@@ -420,12 +420,12 @@ fn assert_answers_as_recorded(stored: &StoredCluster) {
         ),
         [""; 0]
     );
-    // The request expires a day after it was made, and is then listed only among all.
+    // A request expires a day after it was made, and is then listed only among all.
     let mut approvals = stored.answer("approval list --all");
     approvals["approvals"]
         .as_array_mut()
         .unwrap()
-        .retain(|approval| approval["session_id"] == "run-42");
+        .retain(|it| it["session_id"] == "run-42" || it["intent_index"] == "633");
     assert_eq!(
         lacks(&recorded("approvals.json"), &approvals, &["live"]),
         [""; 0]
