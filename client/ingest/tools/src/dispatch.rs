@@ -3,17 +3,15 @@
 //! Invariant: a dispatcher's call is judged as its inner call, or else it is unreadable. Its digest
 //! and its stored arguments are those of the whole call.
 
-use proofline_proto::v1;
-use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
-    call::Call,
+    call::{Call, DISPATCHED_PREFIX},
     json_path::{CallValues, JsonPath, PathRoot},
     long_numbers::parse_exact,
     map::ToolMap,
     name,
-    spec::required_argument_path,
+    spec::DispatchSpec,
     workspace::Workspace,
 };
 
@@ -30,20 +28,8 @@ pub(crate) const ARGUMENTS_MEMBERS: [&str; 6] = [
     "tool_args",
 ];
 
-/// In the log, the `type` of an inner tool is this and its dispatcher's name.
-const TYPE_PREFIX: &str = "dispatched:";
 /// The limit of MCP. A model wrote the name, and it enters the log.
 const NAME_BYTES_MAX: usize = 128;
-
-/// Where a dispatcher gets its inner call.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct DispatchSpec {
-    #[serde(deserialize_with = "required_argument_path")]
-    tool: JsonPath,
-    #[serde(deserialize_with = "required_argument_path")]
-    arguments: JsonPath,
-}
 
 /// The call that a dispatcher makes.
 #[derive(Clone, Debug)]
@@ -72,24 +58,8 @@ impl InnerCall {
     }
 
     pub(crate) fn tool_type(&self) -> String {
-        format!("{TYPE_PREFIX}{}", self.dispatcher)
+        format!("{DISPATCHED_PREFIX}{}", self.dispatcher)
     }
-}
-
-impl<'a> Call<'a> {
-    /// Returns a recorded call as its agent made it, given its stored arguments.
-    pub fn from_recorded(tool: &'a v1::Tool, arguments: &'a Value) -> Self {
-        Self {
-            server: &tool.server_id,
-            tool: dispatcher_of(tool).unwrap_or(&tool.name),
-            arguments,
-        }
-    }
-}
-
-/// Returns the dispatcher through which a recorded tool was called.
-pub(crate) fn dispatcher_of(tool: &v1::Tool) -> Option<&str> {
-    tool.r#type.strip_prefix(TYPE_PREFIX)
 }
 
 impl ToolMap {

@@ -9,8 +9,8 @@ use proofline_proto::v1::{ActionVerb, Tool};
 use serde::Deserialize;
 
 use crate::{
+    call::dispatcher_of,
     condition::Condition,
-    dispatch::dispatcher_of,
     name,
     program::{ProgramTable, program_name},
     spec::{Quantity, ToolSpec},

@@ -8,7 +8,6 @@ use thiserror::Error;
 
 use crate::{
     condition::Condition,
-    dispatch::DispatchSpec,
     enums,
     json_path::{CallValues, JsonPath, PathRoot, Template},
     shell::Dialect,
@@ -170,6 +169,16 @@ impl ToolSpec {
     }
 }
 
+/// Where a dispatcher gets its inner call.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DispatchSpec {
+    #[serde(deserialize_with = "required_argument_path")]
+    pub(crate) tool: JsonPath,
+    #[serde(deserialize_with = "required_argument_path")]
+    pub(crate) arguments: JsonPath,
+}
+
 /// A resource that a tool accesses.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -272,9 +281,7 @@ fn argument_path<'de, D: Deserializer<'de>>(from: D) -> Result<Option<JsonPath>,
     required_argument_path(from).map(Some)
 }
 
-pub(crate) fn required_argument_path<'de, D: Deserializer<'de>>(
-    from: D,
-) -> Result<JsonPath, D::Error> {
+fn required_argument_path<'de, D: Deserializer<'de>>(from: D) -> Result<JsonPath, D::Error> {
     match JsonPath::deserialize(from)? {
         path if path.root == PathRoot::Arguments => Ok(path),
         path => Err(de::Error::custom(format!(

@@ -7,7 +7,7 @@ use serde_json::Value;
 use thiserror::Error;
 
 use super::{Call, CallClassifier, needs_refusal};
-use crate::{dispatch::dispatcher_of, long_numbers::parse_exact, selection::MapSelection};
+use crate::{call::dispatcher_of, long_numbers::parse_exact, selection::MapSelection};
 
 /// Why the maps cannot judge a call. It may name a value, so it must not enter the log.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]

@@ -14,7 +14,7 @@ impl Command<'_> {
         ["gh", "glab"].contains(&self.name.as_str())
     }
 
-    /// Returns whether a request has an option of a read, and may write all the same.
+    /// Returns whether a request has an option of a read, but may still write.
     pub(super) fn only_seems_to_read(&self) -> bool {
         let invocation = &self.invocation;
         if !self.is_forge_client() || !invocation.texts().any(|word| word == "api") {

@@ -1,6 +1,6 @@
 //! The keys of a map that need an apply version.
 //!
-//! A relay refuses a map with a key that it does not know, and goes on with its earlier maps. Relays
+//! A relay refuses a map with a key that it does not know, and keeps its earlier maps. Relays
 //! of the previous release run until the version is raised, so each new key needs a row here.
 
 use proofline_proto::feature::Feature;
