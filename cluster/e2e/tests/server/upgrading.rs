@@ -7,6 +7,7 @@ use proofline_cluster::{TENANT, Tls, http};
 use proofline_kit::{
     POLL_INTERVAL, TIMEOUT, World, expect, prelude::*, program, status::reason, told,
 };
+use proofline_ledger::limits::APPLY_VERSION;
 use proofline_proto::v1::{self, command::Action};
 use prost::Message as _;
 
@@ -32,13 +33,11 @@ async fn upgrade_needs_two_registrars_and_all_members() {
     let alone = world.command(&["alice"], raise(2)).await.unwrap_err();
     assert_eq!(reason(&alone), "SECOND_OPERATOR_NEEDED");
     let unknown = world
-        .command(&["alice", "bob"], raise(8))
+        .command(&["alice", "bob"], raise(APPLY_VERSION + 1))
         .await
         .unwrap_err();
-    assert!(
-        unknown.message().contains("which knows apply version 7"),
-        "{unknown:?}"
-    );
+    let known = format!("which knows apply version {APPLY_VERSION}");
+    assert!(unknown.message().contains(&known), "{unknown:?}");
 
     // An unreachable node may run an older release.
     let down = (world.leader().await + 1) % 3;
@@ -65,7 +64,8 @@ async fn upgrade_needs_two_registrars_and_all_members() {
         "--signer",
         &signers[1],
     ];
-    let unknown = [&upgrade[..], &["--to", "8"]].concat();
+    let next = (APPLY_VERSION + 1).to_string();
+    let unknown = [&upgrade[..], &["--to", &next]].concat();
     expect(&world.run("admin", &unknown), 2, "upgrade `proofline`");
     expect(&world.run("admin", &upgrade), 0, "proven in the tree");
     expect(
